@@ -78,7 +78,7 @@ let contracts: [Target] = [
 ]
 
 let adapters: [Target] = [
-    module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", grdb]),
+    module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", "CoveySystem", grdb]),
     module(
         "CoveyEtcdStore",
         [

@@ -1,39 +1,29 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import GRDB
 internal import Glibc
-internal import Synchronization
 
 /// The lock on a store: two daemons never open one. Freed when it ends, also by a crash.
 final class StoreLock: Sendable {
-    private let descriptor: Mutex<Int32>
+    private let lock: FileLock
 
     /// Takes the lock beside a store's file. Errors: ``ErrorCode/conflict`` where another has it.
     init(_ storePath: String) throws {
         let path = storePath + ".lock"
-        let descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-        self.descriptor = Mutex(descriptor)
-        guard descriptor >= 0 else { throw StoreFile.failure("open", path, errno) }
-        guard flock(descriptor, LOCK_EX | LOCK_NB) == 0 else {
-            let reason = errno
-            release()
-            if reason == EWOULDBLOCK {
-                throw CoveyError(
-                    .conflict, "the store \(storePath) is open in another daemon",
-                    remedy: "stop that daemon, or give this one another --root")
-            }
-            throw StoreFile.failure("flock", path, reason)
+        let acquired: FileLock?
+        do throws(SystemError) { acquired = try FileLock.acquire(path) } catch {
+            throw StoreFile.failure("open", path, error.errno)
         }
+        guard let acquired else {
+            throw CoveyError(
+                .conflict, "the store \(storePath) is open in another daemon",
+                remedy: "stop that daemon, or give this one another --root")
+        }
+        lock = acquired
     }
-
-    deinit { release() }
 
     /// Frees it; again is no error.
-    func release() {
-        descriptor.withLock { descriptor in
-            if descriptor >= 0 { Glibc.close(descriptor) }
-            descriptor = -1
-        }
-    }
+    func release() { lock.release() }
 }
 
 /// The database file: how it is checked, made and opened.

@@ -9,6 +9,24 @@ internal import Testing
 
 @Suite("SQLite file", .timeLimit(.minutes(2)))
 struct SQLiteFileTests {
+    @Test("close frees the lock while a copy of its descriptor is open, as in a child that is being spawned")
+    func inheritedLock() async throws {
+        try await withFolder { folder in
+            let first = try await SQLiteStore.open("\(folder)/store.db")
+            var (lock, other) = (stat(), stat())
+            try #require(stat("\(folder)/store.db.lock", &lock) == 0)
+            let held = (Int32(0)..<4096).first {
+                fstat($0, &other) == 0 && other.st_dev == lock.st_dev && other.st_ino == lock.st_ino
+            }
+            let copy = fcntl(try #require(held), F_DUPFD_CLOEXEC, 3)
+            defer { close(copy) }
+            try #require(copy >= 0)
+            await #expect(throws: CoveyError.self) { _ = try await SQLiteStore.open("\(folder)/store.db") }
+            try await first.close()
+            try await SQLiteStore.open("\(folder)/store.db").close()
+        }
+    }
+
     @Test("what was written is there after a reopen: values, revisions, history, leases and incarnation")
     func reopen() async throws {
         try await withFolder { folder in

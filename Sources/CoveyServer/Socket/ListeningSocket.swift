@@ -7,7 +7,7 @@ package struct ListeningSocket: ~Copyable, Sendable {
     /// Where it is.
     package let path: String
     private let listener: FileDescriptor
-    private let lock: FileDescriptor
+    private let lock: FileLock
 
     /// Binds in a folder that only we can enter, gives it its owner, group and mode 0660, and moves it into place.
     ///
@@ -26,8 +26,7 @@ package struct ListeningSocket: ~Copyable, Sendable {
                 remedy: "give the daemon a shorter --root")
         }
         try makeFolder(folder, mode: 0o755)
-        let lock = try openFile("\(path).lock", [.readWrite, .create], mode: 0o600)
-        guard flock(lock.raw, LOCK_EX | LOCK_NB) == 0 else {
+        guard let lock = try FileLock.acquire("\(path).lock") else {
             throw CoveyError(
                 .conflict, "another covey daemon serves at \(path)",
                 remedy: "use that one, stop it, or give this one another --root")
