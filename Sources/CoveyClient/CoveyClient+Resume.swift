@@ -39,18 +39,54 @@ final class Relayed: Sendable {
     }
 }
 
-/// Carries sizes and signals to whichever call relays the program this moment.
+/// Forwards resizes and signals to the call that is attached to the process, and queues them while none is.
 private final class ControlRelay: Sendable {
-    private let current = Mutex<AsyncStream<ExecInput>.Continuation?>(nil)
+    private struct State {
+        var call: AsyncStream<ExecInput>.Continuation?
+        var isAttached = false
+        var signals: [ExecInput] = []
+        var size: ExecInput?
+    }
 
+    /// Controls that can wait; beyond that the oldest is dropped.
+    private static let capacity = 64
+
+    private let state = Mutex(State())
+
+    /// The controls for a new call. They flow after ``attach()``, so a call that fails to connect loses none.
     func subscribe() -> AsyncStream<ExecInput> {
-        let (stream, continuation) = AsyncStream.makeStream(of: ExecInput.self, bufferingPolicy: .bufferingNewest(64))
-        current.withLock { $0 = continuation }
+        let (stream, continuation) = AsyncStream.makeStream(
+            of: ExecInput.self, bufferingPolicy: .bufferingNewest(ControlRelay.capacity + 1))
+        state.withLock { $0.call = continuation }
         return stream
     }
 
+    /// The call has reached the process: it gets the latest size and the queued signals.
+    func attach() {
+        state.withLock { state in
+            guard !state.isAttached, let call = state.call else { return }
+            if let size = state.size { call.yield(size) }
+            for signal in state.signals { call.yield(signal) }
+            state.signals = []
+            state.isAttached = true
+        }
+    }
+
+    /// The call has failed.
+    func detach() { state.withLock { $0.isAttached = false } }
+
     func carry(_ inputs: AsyncStream<ExecInput>) async {
-        for await input in inputs { current.withLock { _ = $0?.yield(input) } }
+        for await input in inputs {
+            state.withLock { state in
+                if state.isAttached, case .terminated? = state.call?.yield(input) { state.isAttached = false }
+                if case .resize = input {
+                    state.size = input
+                } else if !state.isAttached {
+                    state.signals.append(input)
+                    if state.signals.count > ControlRelay.capacity { state.signals.removeFirst() }
+                }
+            }
+        }
     }
 }
 
@@ -92,18 +128,23 @@ extension CoveyClient {
                 standardInput: { try await typed.next() }, control: control.subscribe(), unsent: typed.putBack)
         }
         do {
-            return try await first(next()) { try await relayed.take($0) }
+            return try await first(next()) { piece in
+                control.attach()
+                try await relayed.take(piece)
+            }
         } catch let lost as CoveyError where lost.code == .unavailable && relayed.hasBegun {
-            return try await resume(relayed, next, name, exec: exec, size: size, recent: recent, after: lost)
+            return try await resume(relayed, control, next, name, exec: exec, size: size, recent: recent, after: lost)
         }
     }
 
     private func resume(
-        _ relayed: Relayed, _ source: () -> ExecSource, _ name: String, exec: String, size: TerminalSize?,
+        _ relayed: Relayed, _ control: ControlRelay, _ source: () -> ExecSource, _ name: String, exec: String,
+        size: TerminalSize?,
         recent: Int64?, after lost: CoveyError
     ) async throws -> ExecExit? {
         var end = ContinuousClock.now + CoveyClient.patience
         while ContinuousClock.now < end {
+            control.detach()
             // No event tells that a daemon is back.
             try await Task.sleep(for: .milliseconds(200))
             guard CoveyClient.unreachable(endpoint) == nil else { continue }
@@ -112,7 +153,10 @@ extension CoveyClient {
                 return try await attachOnce(
                     name, exec: exec, offsets: recent == nil ? before : nil, recent: recent, size: size,
                     source: source()
-                ) { try await relayed.take($0) }
+                ) { piece in
+                    control.attach()
+                    try await relayed.take(piece)
+                }
             } catch let error as CoveyError where error.code == .unavailable {
                 if relayed.offsets != before { end = ContinuousClock.now + CoveyClient.patience }
             }

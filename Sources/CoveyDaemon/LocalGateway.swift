@@ -84,14 +84,21 @@ package struct LocalGateway: NodeGateway {
         }
         let size = command.size
         let redraws = command.recent != nil
-        try await withThrowingTaskGroup { group in
-            if let size {
-                group.addTask { try await show(channel, at: guestSize(size), redraws: redraws) }
+        let sizing = Task { if let size { try await show(channel, at: guestSize(size), redraws: redraws) } }
+        defer { sizing.cancel() }
+        let ordered = ExecInputs {
+            guard let item = try await input.makeAsyncIterator().next() else { return nil }
+            guard case .resize = item else { return item }
+            // The initial size must not overwrite a later one.
+            _ = await withTaskCancellationHandler {
+                await sizing.result
+            } onCancel: {
+                sizing.cancel()
             }
-            try await host.visits.during(machine.metadata.id) {
-                try await relay(channel, input: input, hangUp: false, skip: skip, caughtUp: caughtUp, output: output)
-            }
-            group.cancelAll()
+            return item
+        }
+        try await host.visits.during(machine.metadata.id) {
+            try await relay(channel, input: ordered, hangUp: false, skip: skip, caughtUp: caughtUp, output: output)
         }
     }
 

@@ -176,18 +176,24 @@ package final class ExecChannel: Sendable {
         consumption.notify()
     }
 
-    /// The stream to the guest, waiting a moment for one that is being attached.
+    /// The stream to the guest. Input and controls wait for it: through the VM's boot, or while the guest reconnects.
     private func stream() async throws -> any GuestExecStream {
-        if let stream = state.withLock({ $0.stream }) { return stream }
+        if let stream = try currentStream() { return stream }
         let changes = progress.subscribe()
-        return try await withDeadline(.seconds(30), "reaching exec \(id) in its guest") { [self] in
-            if let stream = state.withLock({ $0.stream }) { return stream }
+        return try await withDeadline(.seconds(hasBegun ? 30 : 600), "reaching exec \(id) in its guest") { [self] in
+            if let stream = try currentStream() { return stream }
             for await _ in changes {
-                if let stream = state.withLock({ $0.stream }) { return stream }
-                if state.withLock({ $0.exit != nil }) { break }
+                if let stream = try currentStream() { return stream }
             }
-            throw CoveyError(.conflict, "exec \(id) has ended")
+            throw CancellationError()
         }
+    }
+
+    /// Nil while there is none yet. Errors: ``ErrorCode/conflict`` if there never will be one.
+    private func currentStream() throws -> (any GuestExecStream)? {
+        let (stream, isOver) = state.withLock { ($0.stream, $0.exit != nil || $0.failure != nil) }
+        if stream == nil && isOver { throw CoveyError(.conflict, "exec \(id) has ended") }
+        return stream
     }
 
     private func append(_ content: JournalEntry.Content, offset: Int64) async throws {

@@ -66,6 +66,32 @@ import Testing
         }
     }
 
+    @Test("sizes and signals sent while the client reconnects reach the program")
+    func controlsWhileReconnecting() async throws {
+        try await TestServer.with { test in
+            try await test.addMachine("web")
+            let gathered = Gathered()
+            let (control, feed) = AsyncStream<ExecInput>.makeStream()
+            let call = Task {
+                try await test.call { client in
+                    try await client.exec(
+                        "web", Program(arguments: ["cat"]), id: "interrupted", source: ExecSource(control: control)
+                    ) { gathered.take($0) }
+                }
+            }
+            defer { call.cancel() }
+            for (attempt, input) in [ExecInput.resize(TerminalSize(columns: 80, rows: 24)), .signal(15)].enumerated() {
+                while test.gateway.state.withLock({ $0.attached.count }) <= attempt {
+                    try await Task.sleep(for: .milliseconds(5))
+                }
+                feed.yield(input)
+            }
+            test.gateway.state.withLock { $0.acceptsAttach = true }
+            #expect(try await call.value == ExecExit(code: 143, signal: 15))
+            #expect(gathered.errors.withLock { $0 } == Array("80x24\n".utf8))
+        }
+    }
+
     @Test("a detached exec returns once the program runs")
     func detaches() async throws {
         try await TestServer.with { test in

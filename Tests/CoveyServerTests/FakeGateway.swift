@@ -16,6 +16,8 @@ final class FakeGateway: NodeGateway {
         var attached: [AttachCommand] = []
         var streams: [MachineStream] = []
         var cancelled = 0
+        /// Whether the exec `interrupted` can be attached to.
+        var acceptsAttach = false
         var entries: [CatalogEntry] = []
         /// What a sent snapshot says of itself.
         var manifest: SnapshotManifest?
@@ -43,6 +45,7 @@ final class FakeGateway: NodeGateway {
         }
         try await output(.started(command.id))
         if command.detach { return }
+        if command.id == "interrupted" { throw CoveyError(.unavailable, "the daemon is stopping") }
         try await echo(input, output, code: command.program.arguments.first == "false" ? 1 : 0)
     }
 
@@ -64,6 +67,11 @@ final class FakeGateway: NodeGateway {
     ) async throws {
         state.withLock { $0.attached.append(command) }
         guard command.exec != "nobody" else { throw CoveyError.notFound("exec", command.exec) }
+        if command.exec == "interrupted" {
+            guard state.withLock({ $0.acceptsAttach }) else { throw CoveyError(.unavailable, "the daemon is starting") }
+            try await output(.started(command.exec))
+            return try await echo(input, output, code: 0)
+        }
         if command.exec == "endless" {
             do {
                 try await Task.sleep(for: .seconds(600))
