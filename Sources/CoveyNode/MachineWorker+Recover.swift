@@ -12,7 +12,8 @@ extension MachineWorker {
     func recover() async throws {
         for operation in early.take(id) { try await take(operation) }
         let boot = bootOfHandle
-        try await takeOver()
+        // An earlier attempt may have adopted the run and failed afterwards.
+        if run == nil { try await takeOver() }
         try await meetBoot(handle: boot)
     }
 
@@ -47,30 +48,42 @@ extension MachineWorker {
         }
         let driver = try host.driver(handle.driver)
         do {
-            let vmm = try await withDeadline(MachineWorker.adoptLimit, "taking the VMM over") {
-                try await driver.adopt(handle)
+            let vmm = try await askVMM { try await driver.adopt(handle) }
+            do {
+                let isPaused = try await reconcile(vmm, machine)
+                // Last, so that a failed adoption leaves no run behind and is repeated from its start.
+                unresponsive = nil
+                attach(vmm, generation: handle.runGeneration)
+                note(paused: isPaused)
+            } catch {
+                await vmm.detach()
+                throw error
             }
-            attach(vmm, generation: handle.runGeneration)
-            try await adopted(vmm, machine)
-        } catch let error as CoveyError where error.code == .notFound {
-            try await lost(machine, handle.processName)
-        } catch let error as FaultInjected {
-            throw error
-        } catch {
+        } catch let failure as VMMFailure {
+            if failure.cause.code == .notFound { return try await lost(machine, handle.processName) }
             // It runs and does not answer: left as it is, looked at again, ended only when a user wants that.
-            unresponsive = "\(error)"
-            try await say("VMMUnresponsive", "the VMM runs and does not answer: \(error)")
+            unresponsive = "\(failure.cause)"
+            try await say("VMMUnresponsive", "the VMM runs and does not answer: \(failure.cause)")
             wake(after: .seconds(10))
         }
     }
 
-    /// The VMM is ours again. One that was killed between its handle and its first instruction is let go now.
-    private func adopted(_ vmm: any RunningVMM, _ machine: VirtualMachine) async throws {
-        unresponsive = nil
-        if machine.status.isKept {
-            // Its memory is on disk, and a start goes on with that: it must not go on here too.
-            return note(paused: true)
+    /// An error of the VMM, as opposed to one of the store, which uses the same codes.
+    private struct VMMFailure: Error { let cause: CoveyError }
+
+    private func askVMM<T: Sendable>(_ call: @escaping @Sendable () async throws -> T) async throws -> T {
+        do {
+            return try await withDeadline(MachineWorker.adoptLimit, "taking the VMM over", operation: call)
+        } catch {
+            try Task.checkCancellation()
+            throw VMMFailure(cause: CoveyError.wrapping(error))
         }
+    }
+
+    /// Resumes or pauses an adopted VMM as the spec asks, and stores its status. Returns whether it is paused.
+    private func reconcile(_ vmm: any RunningVMM, _ machine: VirtualMachine) async throws -> Bool {
+        // Its memory is on disk, and a start goes on with that: it must not go on here too.
+        if machine.status.isKept { return true }
         if machine.status.suspended != nil || machine.beginsAsCopy {
             // It has what was kept, and was not let go yet: from here on the disks go their own way.
             let (path, tools) = (host.layout.runRecord(id), host.layout.tools(id))
@@ -82,8 +95,9 @@ extension MachineWorker {
         let pausable = machine.spec.wanted == .paused ? vmm as? any PausableVMM : nil
         let wasPaused = pausable != nil
         // One whose pause was asked for and not carried out before its daemon ended is paused now.
-        if let pausable { try await pausable.pause() } else { try await vmm.resume() }
-        note(paused: wasPaused)
+        try await askVMM { () async throws -> Void in
+            if let pausable { try await pausable.pause() } else { try await vmm.resume() }
+        }
         _ = try await host.repositories.runs.markRunning(id, generation: vmm.handle.runGeneration) { status in
             status.pid = vmm.handle.process.pid
             status.driver = vmm.handle.driver
@@ -94,6 +108,7 @@ extension MachineWorker {
             status.conditions.clear("Handle")
         }
         logger.info("adopted", metadata: ["pid": "\(vmm.handle.process.pid)"])
+        return wasPaused
     }
 
     /// The process of a stored handle is gone.

@@ -32,6 +32,8 @@ actor MachineWorker {
     var nextLife: Duration?
     /// Whether what an earlier daemon, or a start that could not be undone, left was looked at.
     var recovered = false
+    /// Whether that was attempted at least once; until then a nil ``run`` means nothing.
+    private(set) var hasTriedRecovery = false
     /// Copies the disk that the machine begins with.
     var copying: Task<Void, Never>?
     /// Makes copies of the machine as it was at one moment.
@@ -99,7 +101,12 @@ actor MachineWorker {
     }
 
     private func turn() async throws {
+        defer { readiness.notify() }
         if !recovered {
+            defer {
+                hasTriedRecovery = true
+                readiness.notify()
+            }
             try await recover()
             recovered = true
         }

@@ -1,3 +1,4 @@
+internal import CoveySystem
 internal import Synchronization
 
 /// A worker's letters: any thread puts them in, the worker takes all that wait.
@@ -65,6 +66,19 @@ final class Signal: Sendable {
     func notify() {
         let waiters = state.withLock { Array($0.waiters.values) }
         for waiter in waiters { waiter.yield() }
+    }
+
+    /// Calls `check` now and after each ``notify()``, until it returns a value. Errors: ``ErrorCode/deadline``.
+    func wait<T: Sendable>(
+        _ limit: Duration, _ what: String, until check: @escaping @Sendable () async throws -> T?
+    ) async throws -> T {
+        try await withDeadline(limit, what) { () async throws -> T in
+            var changes = self.subscribe().makeAsyncIterator()
+            repeat {
+                if let value = try await check() { return value }
+            } while await changes.next() != nil
+            throw CancellationError()
+        }
     }
 
     /// A stream that yields after each ``notify()`` (several may become one), from now on.

@@ -10,7 +10,7 @@ extension NodeAgent {
     /// Errors: ``ErrorCode/conflict`` where the machine does not run, ``ErrorCode/deadline`` where its guest does not
     /// answer.
     package func exec(_ machine: MachineID, _ request: GuestExecRequest) async throws -> ExecChannel {
-        let worker = try runningWorker(machine)
+        let worker = try await runningWorker(machine)
         let (session, generation) = try await worker.session(within: .seconds(60))
         // A repeat of the same request finds its program recorded already.
         if let channel = channels.channels(machine).first(where: { $0.id == request.id }) { return channel }
@@ -110,9 +110,18 @@ extension NodeAgent {
         try await runningWorker(machine).consoleInput()
     }
 
-    func runningWorker(_ machine: MachineID) throws -> MachineWorker {
-        guard let worker = worker(machine) else { throw CoveyError.notFound("vm", "\(machine)") }
-        return worker
+    /// A VM's worker. The API serves before the agent has listed and adopted its VMs, so this waits for both.
+    /// Errors: ``ErrorCode/notFound`` if the store has no such VM.
+    func runningWorker(_ machine: MachineID) async throws -> MachineWorker {
+        if let known = worker(machine), await known.hasTriedRecovery { return known }
+        let (limit, what) = (Duration.seconds(60), "adopting vm \(machine)")
+        let found = try await workersChanged.wait(limit, what) { () async throws -> MachineWorker? in
+            if self.worker(machine) == nil { _ = try await self.host.repositories.machines.get(machine) }
+            return self.worker(machine)
+        }
+        return try await found.readiness.wait(limit, what) { () async -> MachineWorker? in
+            await found.hasTriedRecovery ? found : nil
+        }
     }
 }
 
@@ -121,24 +130,22 @@ extension MachineWorker {
     func session(within limit: Duration) async throws -> (session: any GuestSession, generation: Int64) {
         try await checkAwake()
         if let ready = readySession { return ready }
+        let name = try await host.repositories.machines.get(id).metadata.name
+        return try await readiness.wait(limit, "reaching the guest agent of vm \(name)") {
+            try await self.checkRunIsExpected(name)
+            return await self.readySession
+        }
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if the VM does not run and is not going to.
+    private func checkRunIsExpected(_ name: String) async throws {
+        guard !gone else { throw CoveyError(.conflict, "vm \(name) ended before its guest agent answered") }
+        guard run == nil else { return }
         let machine = try await host.repositories.machines.get(id)
-        guard run != nil || machine.spec.wanted == .running else {
-            let verb = machine.spec.wanted == .paused ? "resume" : "start"
-            throw CoveyError(
-                .conflict, "vm \(machine.metadata.name) is \(machine.status.phase.rawValue)",
-                remedy: "covey vm \(verb) \(machine.metadata.name)", resource: ResourceReference("vm", "\(id)"))
-        }
-        let changes = readiness.subscribe()
-        return try await withDeadline(limit, "reaching the guest agent of vm \(machine.metadata.name)") {
-            if let session = await self.readySession { return session }
-            for await _ in changes {
-                if let session = await self.readySession { return session }
-                if await self.isOver {
-                    throw CoveyError(.conflict, "vm \(machine.metadata.name) ended before its guest agent answered")
-                }
-            }
-            throw CancellationError()
-        }
+        guard run == nil, machine.spec.wanted != .running || machine.isOver(at: host.clock.now()) else { return }
+        throw CoveyError(
+            .conflict, "vm \(name) is \(machine.status.phase.rawValue)", remedy: machine.status.phase.wayToRun(name),
+            resource: ResourceReference("vm", "\(id)"))
     }
 
     /// The pipe that the serial port reads from.
@@ -152,12 +159,10 @@ extension MachineWorker {
         return path
     }
 
-    private var readySession: (session: any GuestSession, generation: Int64)? {
+    var readySession: (session: any GuestSession, generation: Int64)? {
         guard let run, run.serving, let session = run.session else { return nil }
         return (session, run.generation)
     }
-
-    private var isOver: Bool { gone }
 
     /// Records an exec that was just started in a run. One whose run is over meanwhile has ended with it.
     func follow(

@@ -11,7 +11,7 @@ extension NodeAgent {
     /// Errors: ``ErrorCode/conflict`` where the machine does not run, ``ErrorCode/unsupported`` where its agent or tools
     /// disk has no server, ``ErrorCode/notFound`` for a user that it has not.
     package func shell(_ machine: MachineID, _ access: ShellAccess, id: String) async throws -> ShellConnection {
-        let worker = try runningWorker(machine)
+        let worker = try await runningWorker(machine)
         let (session, _) = try await worker.session(within: .seconds(60))
         guard session.hello.abilities.contains(.shell) else {
             throw CoveyError(

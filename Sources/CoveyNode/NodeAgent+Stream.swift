@@ -16,7 +16,7 @@ extension NodeAgent {
         input: @escaping @Sendable () async throws -> [UInt8]?,
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
-        let worker = try runningWorker(machine.metadata.id)
+        let worker = try await runningWorker(machine.metadata.id)
         let (session, _) = try await worker.session(within: .seconds(60))
         guard session.hello.abilities.contains(purpose.ability) else {
             throw CoveyError(

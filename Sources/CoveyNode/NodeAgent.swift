@@ -20,6 +20,8 @@ package final class NodeAgent: Sendable {
     let pools: PoolKeeper
     let networks: NetworkKeeper
     private let workers = Mutex<[MachineID: MachineWorker]>([:])
+    /// Notified when a VM gets its worker or is removed.
+    let workersChanged = Signal()
     private let early = EarlyOperations()
     private let unreadable = Mutex<[SetAside]>([])
 
@@ -72,6 +74,7 @@ package final class NodeAgent: Sendable {
                     wake(machine.metadata.id, &group)
                 case .removed(let id):
                     await networks.removed(id)
+                    workersChanged.notify()
                     worker(id)?.mailbox.post(.look)
                 case .setAside(_, let record):
                     host.logger.error("record set aside", metadata: ["key": "\(record.key)"])
@@ -121,6 +124,7 @@ package final class NodeAgent: Sendable {
             worker.mailbox.post(.look)
             return
         }
+        workersChanged.notify()
         group.addTask {
             await worker.work()
             self.workers.withLock { workers in
