@@ -109,9 +109,10 @@ struct Ext4Builder {
                 "-E", "hash_seed=\(uuid),root_owner=0:0,assume_storage_prezeroed=1", "-d", folder,
             ] + options + [target, "\(size.bytes / 1024)k"]
         do {
+            // Not SOURCE_DATE_EPOCH: mke2fs 1.47.2 clamps the time of every file to it.
             try await tool.run(
                 arguments,
-                environment: ["MKE2FS_CONFIG": settings, "E2FSPROGS_FAKE_TIME": "1", "SOURCE_DATE_EPOCH": "1"],
+                environment: ["MKE2FS_CONFIG": settings, "E2FSPROGS_FAKE_TIME": "1"],
                 limit: .seconds(600))
             try await pool.run { @Sendable () throws in try removeFile(settings) }
         } catch {
