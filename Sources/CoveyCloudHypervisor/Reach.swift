@@ -11,7 +11,10 @@ enum Reach {
     }
 
     /// Errors: ``ErrorCode/unsupported`` where the user does not come to the file by its path.
-    static func check(_ path: String, by user: UInt32, writing: Bool, what: String) throws {
+    static func check(
+        _ path: String, by user: UInt32, writing: Bool, what: String,
+        remedy: String = "use --driver qemu, which is given open files"
+    ) throws {
         var folder = parentFolder(path)
         var isReached = true
         do throws(SystemError) {
@@ -26,14 +29,17 @@ enum Reach {
             throw CoveyError(
                 .unsupported,
                 "cloud-hypervisor opens \(what) by its name, and the machine's user \(user) may not: \(path)",
-                remedy: "use --driver qemu, which is given open files")
+                remedy: remedy)
         }
     }
 
     /// What a qcow2 file stands on is opened by the names in the files.
     static func checkBelow(_ disk: DiskPlan, by user: UInt32) throws {
         for path in disk.between + [disk.backing].compactMap({ $0 }) {
-            try check(path, by: user, writing: false, what: "what the disk \(disk.path) stands on")
+            try check(
+                path, by: user, writing: false, what: "what the disk \(disk.path) stands on",
+                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw disk "
+                    + "whatever disk.strategy says")
         }
     }
 

@@ -119,7 +119,10 @@ package struct Daemon: Sendable {
             kernels: KernelStore(root: paths.kernels, agent: paths.guestProgram),
             disks: RootDisks(
                 disks.first(where: \.chosen)?.strategy ?? .qcow2, instance: identity.instance,
-                merger: QEMULayerMerger()),
+                merger: QEMULayerMerger(),
+                patches: GrowthPatchCache(Ext4Resizer()) { [logger] error in
+                    logger.warning("the guest will grow its root file system", metadata: ["reason": "\(error)"])
+                }),
             volumes: VolumeStore(root: paths.volumes), folders: Virtiofsd(supervisor: guardClient),
             guests: UnixGuestConnector(reactor: reactor),
             clock: NodeClock(

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyRootDisks
 internal import CoveySystem
 internal import FoundationEssentials
 internal import Glibc
@@ -158,7 +159,7 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
         do { manifest = try load(id) } catch is CoveyError { return [] }
         guard let manifest else { return [] }
         let wanted = Set(manifest.files.keys).union([manifestName])
-        let left = try listFolder(path(id)).filter { !wanted.contains($0) }
+        let left = try listFolder(path(id)).filter { !wanted.contains($0) && !$0.hasSuffix(GrowthPatchCache.suffix) }
         for name in left { try removeTree("\(path(id))/\(name)") }
         return left.map { "\(id)/\($0)" }
     }

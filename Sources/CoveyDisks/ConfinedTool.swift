@@ -31,7 +31,7 @@ extension Tool {
     @discardableResult
     func runConfined(
         _ arguments: [String], reading: [String], writing: [String] = [], isIdle: Bool = false, limit: Duration,
-        outputLimit: Int = 1 << 20, pool: BlockingPool
+        outputLimit: Int = 1 << 20, environment: [String: String] = [:], pool: BlockingPool
     ) async throws -> Output {
         let program = try path()
         // A descriptor's path is opened anew with the tool's own rights; the folders above let nobody else in.
@@ -58,7 +58,8 @@ extension Tool {
         command += [try Tool.prlimit.path(), "--as=\(Tool.addressSpace.bytes)", "--core=0", program] + arguments
         do {
             let output = try await Tool.shell.run(
-                ["-c", script, name] + files + command, limit: limit, outputLimit: outputLimit)
+                ["-c", script, name] + files + command, environment: environment, limit: limit, outputLimit: outputLimit
+            )
             try await restore(writing, pool)
             return output
         } catch {

@@ -12,6 +12,9 @@ struct Ext4Builder {
 
     private static let block: Int64 = 4096
     private static let inodeSize: Int64 = 256
+    private static let groupSize: Int64 = 128 << 20
+    /// One inode per 16 KiB. A file system that grows repeats this number in every block group that it adds.
+    private static let inodesPerGroup: Int64 = 8192
     // The host's mke2fs.conf would let two hosts make different images.
     static let configuration = """
         [defaults]
@@ -87,7 +90,7 @@ struct Ext4Builder {
     ///   - target: The file; what is there is replaced.
     ///   - folder: Its content.
     ///   - size: The file system's size; the file is sparse.
-    ///   - inodes: How many inodes it has.
+    ///   - inodes: The minimum number of inodes.
     ///   - options: Further options of mke2fs.
     /// - Throws: ``ErrorCode/exhausted`` where the disk is full.
     func make(
@@ -101,6 +104,8 @@ struct Ext4Builder {
             try removeFile(target)
             try writeFileAtomically(settings, Array(Ext4Builder.configuration.utf8))
         }
+        let groups = (size.bytes + Ext4Builder.groupSize - 1) / Ext4Builder.groupSize
+        let inodes = readOnly ? inodes : max(inodes, groups * Ext4Builder.inodesPerGroup)
         let arguments =
             [
                 "-q", "-F", "-t", "ext4", "-L", label, "-U", uuid, "-m", "0", "-N", String(inodes),

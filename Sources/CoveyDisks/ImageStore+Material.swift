@@ -23,6 +23,12 @@ extension ImageStore {
                 try await UploadedImage(layers: layers, pool: pool).flatten(disk, over: image, to: target, vm: vm)
                 progress("check", nil, nil, nil)
                 try await FileSystemCheck(subject: "the disk of vm \(vm)", pool: pool).run(target)
+                if try await !Ext4Resizer().shrinkDefaultDisk(target, toward: image.size) {
+                    // The image keeps the disk's size.
+                    try await pool.run { _ in try removeFile(target) }
+                    try await flatten(disk, over: image, to: target, vm: vm)
+                    try await FileSystemCheck(subject: "the disk of vm \(vm)", pool: pool).run(target)
+                }
                 return MadeImage(configuration: image.configuration)
             }
         }

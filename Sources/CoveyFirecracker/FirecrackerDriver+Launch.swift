@@ -81,8 +81,8 @@ extension FirecrackerDriver {
         guard disk.format == .raw, disk.backing == nil, disk.between.isEmpty else {
             throw CoveyError(
                 .unsupported, "the disk \(disk.path) is a qcow2 overlay, and Firecracker reads raw files alone",
-                remedy: "use --driver qemu, or set disk.strategy to reflink, snapshot or copy for new machines "
-                    + "(covey doctor says which work here)")
+                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw disk "
+                    + "whatever disk.strategy says")
         }
         // The agent is told the disks' names, in order, separated by commas.
         guard !disk.serial.isEmpty, disk.serial.utf8.count <= 20,

@@ -63,6 +63,29 @@ package protocol RootDiskStore: Sendable {
     func remove(at path: String) async throws
 }
 
+/// A store that chooses the size and the strategy of VMs' root disks.
+package protocol MachineDiskStore: RootDiskStore {
+    /// Returns a VM's disk, and creates it if there is none.
+    ///
+    /// - Parameters:
+    ///   - path: The disk's name.
+    ///   - image: The image below it.
+    ///   - size: The minimum size. Nil leaves an existing disk as it is, and gives a new one the default size.
+    ///   - driver: The driver that must be able to open a new disk.
+    /// - Throws: As ``RootDiskStore/create(at:over:size:)``.
+    func provision(at path: String, over image: StoredImage, size: ByteCount?, for driver: DriverName) async throws
+        -> RootDisk
+
+    /// The size that a guest sees, also while it runs; nil if there is no disk.
+    func capacity(at path: String, over image: StoredImage) async throws -> ByteCount?
+}
+
+/// Resizes ext4 file systems in files, without mounting them.
+package protocol FileSystemResizer: Sendable {
+    /// Resizes a clean file system and its file. After an error the file is unusable.
+    func resize(_ file: String, to size: ByteCount) async throws
+}
+
 /// A store whose disks can have layers in common.
 package protocol LayeringDiskStore: RootDiskStore {
     /// Makes what a disk holds a layer that nobody is to write to any more, and puts an empty overlay over it in its place.

@@ -56,3 +56,21 @@ package struct DiskStrategyFacts: Hashable, Codable, Sendable {
         self.chosen = chosen
     }
 }
+
+extension DiskStrategy {
+    /// The strategy for a driver's new root disks on a node that prefers this one.
+    ///
+    /// Firecracker reads raw disks only. Cloud Hypervisor opens backing files and block devices by name, which the VM's
+    /// user may not do. A copy works for both on every file system.
+    package func usable(by driver: DriverName) -> DiskStrategy {
+        switch (self, driver) {
+        case (_, .qemu), (.reflink, _), (.copy, _), (.deviceMapper, .firecracker): self
+        case (.qcow2, _), (.deviceMapper, .cloudHypervisor): .copy
+        }
+    }
+}
+
+extension ByteCount {
+    /// The size of a new root disk if the spec gives none and the image is smaller.
+    package static let defaultRootDisk = ByteCount.gibibytes(10)
+}

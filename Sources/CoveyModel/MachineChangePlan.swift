@@ -135,10 +135,13 @@ package struct MachineChangePlan: Hashable, Sendable {
         add(
             "memory", old.memory.description, new.memory.description,
             moment(has: shape.map { $0.memory == wanted.memory }, nil, "memory is given to a machine at its start"))
-        add(
-            "disk", (old.disk ?? image)?.description, (new.disk ?? image)?.description,
-            moment(
-                has: shape.map { $0.disk == wanted.disk }, .disk, "its driver or its kind of disk grows none in use"))
+        var growth = moment(
+            has: shape.map { $0.disk == wanted.disk }, .disk, "its driver or its kind of disk grows none in use")
+        if old.disk == nil, let disk = new.disk, disk < .defaultRootDisk, growth.1 == nil {
+            growth.1 = "a disk that already has the default \(ByteCount.defaultRootDisk) keeps that size"
+        }
+        let unset = image.map { $0 < .defaultRootDisk ? "default" : $0.description }
+        add("disk", old.disk?.description ?? unset, new.disk?.description ?? unset, growth)
         add(
             "diskLimit", old.diskLimit?.text("iops"), new.diskLimit?.text("iops"),
             moment(

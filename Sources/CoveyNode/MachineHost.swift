@@ -50,7 +50,7 @@ package struct MachineHost: Sendable {
     /// The host's boot, as `/proc/sys/kernel/random/boot_id` names it; empty where nobody knows.
     package var bootID: String
     /// Root disks.
-    package var disks: any RootDiskStore
+    package var disks: any MachineDiskStore
     /// Volumes on this node.
     package var volumes: any VolumeLibrary
     /// Which of them are being copied.
@@ -88,7 +88,7 @@ package struct MachineHost: Sendable {
         node: NodeID, instance: InstanceID, layout: NodeLayout, repositories: Repositories,
         drivers: [any VMMDriver], supervisor: any ProcessSupervisor, memories: any MemoryKeeper,
         images: any ImageLibrary,
-        kernels: any KernelLibrary, disks: any RootDiskStore, volumes: any VolumeLibrary,
+        kernels: any KernelLibrary, disks: any MachineDiskStore, volumes: any VolumeLibrary,
         folders: any FolderServer, guests: any GuestConnector, clock: NodeClock,
         catalogs: any CatalogReader = NoCatalogs(),
         network: any NetworkHost = NoNetworks(), names: any NameService = NoNames(),

@@ -1,4 +1,5 @@
 internal import CoveyGuestProtocol
+internal import CoveyImages
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
@@ -78,7 +79,9 @@ extension MachineWorker {
             var change = DiskChange()
             if grows, let size = wanted.disk, let session {
                 do {
-                    try await MachineWorker.grow(vmm, session, to: size, clock)
+                    // A disk of the default size can be larger than the spec asks, and the VMM would truncate it.
+                    let present = try await self.host.rootDiskSize(machine) ?? size
+                    try await MachineWorker.grow(vmm, session, to: max(size, present), clock)
                     change.disk = size
                 } catch {
                     logger.warning("the disk was not grown", metadata: ["error": "\(error)"])
@@ -173,5 +176,12 @@ extension VirtualMachine {
             }
         }
         return (places, slots)
+    }
+}
+
+extension MachineHost {
+    fileprivate func rootDiskSize(_ machine: VirtualMachine) async throws -> ByteCount? {
+        guard let image = machine.spec.imageID else { return nil }
+        return try await disks.capacity(at: layout.disk(machine.metadata.id), over: try await images.image(image))
     }
 }

@@ -262,7 +262,8 @@ extension MachineWorker {
         let layers = try await shortenDisk()
         // Memory that is gone on with knows the disk as it is.
         let size = kept == nil ? machine.spec.disk : nil
-        return (try await host.disks.create(at: host.layout.disk(id), over: image, size: size), layers)
+        let driver = try host.driver(machine.spec.driver).name
+        return (try await host.disks.provision(at: host.layout.disk(id), over: image, size: size, for: driver), layers)
     }
 
     private func plan(

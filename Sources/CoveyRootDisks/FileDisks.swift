@@ -73,7 +73,7 @@ package struct FileDisks: RootDiskStore {
     private static func temporary(_ file: String) -> String { "\(file).new" }
 
     /// The size of the disk over this image that is there. An empty file holds nothing.
-    private static func present(_ file: String, over image: StoredImage) throws -> Int64? {
+    static func present(_ file: String, over image: StoredImage) throws -> Int64? {
         guard fileExists(file) else { return nil }
         let facts = try FileFacts(file)
         if facts.kind == .file && facts.size == 0 { return nil }

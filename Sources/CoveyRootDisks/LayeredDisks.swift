@@ -250,7 +250,7 @@ extension RootDisks: LayeringDiskStore {
         try await layered.drop(layer)
     }
 
-    private func size(of disk: RootDisk, over image: StoredImage) async throws -> ByteCount {
+    func size(of disk: RootDisk, over image: StoredImage) async throws -> ByteCount {
         switch disk.format {
         case .raw: return ByteCount(try FileFacts(disk.path).size)
         case .qcow2:

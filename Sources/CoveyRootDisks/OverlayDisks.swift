@@ -11,6 +11,12 @@ package struct OverlayDisks: RootDiskStore {
     package init() {}
 
     package func create(at path: String, over image: StoredImage, size: ByteCount?) async throws -> RootDisk {
+        try await create(at: path, over: image, size: size, patch: GrowthPatch())
+    }
+
+    /// As ``create(at:over:size:)``; a new overlay starts with a patch applied.
+    func create(at path: String, over image: StoredImage, size: ByteCount?, patch: GrowthPatch) async throws -> RootDisk
+    {
         guard image.path.hasPrefix("/"), image.path.utf8.count <= 1023 else {
             throw CoveyError(
                 .invalid, "the image's path is not absolute or longer than 1023 bytes",
@@ -24,7 +30,10 @@ package struct OverlayDisks: RootDiskStore {
                     try OverlayDisks.grow(file, present, to: growth)
                 }
             } else {
-                let overlay = Qcow2Overlay(size: ByteCount(wanted.bytes), backing: image.path)
+                var overlay = Qcow2Overlay(size: ByteCount(wanted.bytes), backing: image.path)
+                if !patch.blocks.isEmpty {
+                    overlay.content = try patch.clusters(of: Qcow2Overlay.cluster, over: image.path)
+                }
                 try OverlayDisks.write(overlay, to: file)
             }
             return RootDisk(strategy: .qcow2, path: file, format: .qcow2, backing: image.path)
@@ -63,7 +72,7 @@ package struct OverlayDisks: RootDiskStore {
     private static func temporary(_ file: String) -> String { "\(file).new" }
 
     /// The overlay of this image that is there. An empty file holds nothing: it is what a power cut left.
-    private static func present(_ path: String, over image: StoredImage) throws -> Qcow2Overlay? {
+    static func present(_ path: String, over image: StoredImage) throws -> Qcow2Overlay? {
         try present(path, over: image.path, ofAtLeast: image.size)
     }
 
@@ -94,7 +103,7 @@ package struct OverlayDisks: RootDiskStore {
         try check("fdatasync", path) { fdatasync(file.raw) }
     }
 
-    private static func put(_ file: Int32, _ path: String, _ bytes: [UInt8], at offset: Int) throws {
+    static func put(_ file: Int32, _ path: String, _ bytes: [UInt8], at offset: Int) throws {
         let put = try bytes.withUnsafeBytes { buffer in
             try check("pwrite", path) { pwrite(file, buffer.baseAddress, buffer.count, off_t(offset)) }
         }

@@ -1,12 +1,14 @@
 internal import CoveyModel
+internal import Glibc
 
-/// The metadata of an empty qcow2 (version 3) file over a raw backing file.
+/// The metadata of a new qcow2 (version 3) file over a raw backing file.
 ///
-/// Clusters of 64 KiB in this order: header, refcount table, refcount blocks, L1 table; the L1 table is all zeros, and
-/// stays a hole. Source: QEMU's docs/interop/qcow2.txt.
+/// Clusters of 64 KiB in this order: header, refcount table, refcount blocks, L1 table, then L2 tables and data if it has
+/// any; zeros stay holes. Source: QEMU's docs/interop/qcow2.txt.
 struct Qcow2Overlay {
     private static let clusterBits: UInt32 = 16
-    private static let cluster = 1 << 16
+    /// Bytes of a cluster.
+    static let cluster = 1 << 16
     private static let magic: UInt32 = 0x5146_49FB
     private static let formatExtension: UInt32 = 0xE279_2ACA
     private static let headerLength: UInt32 = 104
@@ -22,6 +24,9 @@ struct Qcow2Overlay {
     /// Where its L1 table lies.
     let tableOffset: Int
 
+    /// Whole clusters that a new file holds, by ascending offset in the disk.
+    var content: [(offset: Int, bytes: [UInt8])] = []
+
     /// What lies where in the file.
     struct Layout {
         /// Bytes that must be written, with their offsets.
@@ -35,7 +40,8 @@ struct Qcow2Overlay {
         let entries = Qcow2Overlay.entries(size)
         let tableClusters = (entries * 8 + Qcow2Overlay.cluster - 1) / Qcow2Overlay.cluster
         // One refcount block counts 32768 clusters, far more than the tables of the largest disk.
-        let used = 3 + tableClusters
+        var used = 3 + tableClusters
+        let mapped = mapContent(used: &used)
         var header: [UInt8] = []
         func put<T: FixedWidthInteger>(_ value: T) {
             withUnsafeBytes(of: value.bigEndian) { header += $0 }
@@ -69,8 +75,35 @@ struct Qcow2Overlay {
         withUnsafeBytes(of: UInt64(2 * Qcow2Overlay.cluster).bigEndian) { table += $0 }
         let counts = (0..<(used * 2)).map { UInt8($0 & 1) }
         return Layout(
-            parts: [(0, header), (Qcow2Overlay.cluster, table), (2 * Qcow2Overlay.cluster, counts)],
+            parts: [(0, header), (Qcow2Overlay.cluster, table), (2 * Qcow2Overlay.cluster, counts)] + mapped,
             length: used * Qcow2Overlay.cluster)
+    }
+
+    /// Allocates clusters for ``content``, and returns its table entries and data.
+    private func mapContent(used: inout Int) -> [(offset: Int, bytes: [UInt8])] {
+        let (cluster, block) = (Qcow2Overlay.cluster, 4096)
+        let zeros = [UInt8](repeating: 0, count: block)
+        var parts: [(offset: Int, bytes: [UInt8])] = []
+        var tables: [Int: Int] = [:]
+        func allocate(entryAt entry: Int) -> Int {
+            let place = used * cluster
+            used += 1
+            // Bit 63 says that the cluster's refcount is 1.
+            let value = UInt64(place) | UInt64(1) << 63
+            parts.append((entry, withUnsafeBytes(of: value.bigEndian) { Array($0) }))
+            return place
+        }
+        for (offset, bytes) in content {
+            let (upper, lower) = (offset / cluster).quotientAndRemainder(dividingBy: cluster / 8)
+            let table = tables[upper] ?? allocate(entryAt: tableOffset + upper * 8)
+            tables[upper] = table
+            let place = allocate(entryAt: table + lower * 8)
+            for start in stride(from: 0, to: cluster, by: block) {
+                let piece = Array(bytes[start..<(start + block)])
+                if memcmp(piece, zeros, block) != 0 { parts.append((place + start, piece)) }
+            }
+        }
+        return parts
     }
 
     /// Where size, encryption method and length of the L1 table stand, 16 bytes in all.

@@ -82,7 +82,9 @@ extension VirtualMachineService {
         let driver = machine.status.driver ?? machine.spec.driver ?? status.drivers.first?.driver
         var live = Set(status.drivers.first { $0.driver == driver }?.live ?? [])
         // A mapped device is as long as its table says.
-        if status.disks.contains(where: { $0.chosen && $0.strategy == .deviceMapper }) { live.remove(.disk) }
+        if status.disks.contains(where: { $0.chosen && $0.strategy.usable(by: driver ?? .qemu) == .deviceMapper }) {
+            live.remove(.disk)
+        }
         return live
     }
 

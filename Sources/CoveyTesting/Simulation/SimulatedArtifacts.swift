@@ -3,7 +3,7 @@ package import CoveyModel
 internal import CoveySystem
 
 /// Images, kernels and disks of a simulated host: names instead of bytes.
-package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStore {
+package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStore, MachineDiskStore {
     private let host: SimulatedHost
     private let tools: String
 
@@ -84,6 +84,16 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
         try makeFolder(parentFolder(path))
         _ = try openFile(path, [.writeOnly, .create])
         return RootDisk(strategy: .copy, path: path, format: .raw)
+    }
+
+    package func provision(at path: String, over image: StoredImage, size: ByteCount?, for driver: DriverName)
+        async throws -> RootDisk
+    {
+        try await create(at: path, over: image, size: size)
+    }
+
+    package func capacity(at path: String, over image: StoredImage) async throws -> ByteCount? {
+        fileExists(path) ? image.size : nil
     }
 
     package func copy(from source: String, to path: String, over image: StoredImage) async throws {
