@@ -6,7 +6,12 @@ internal import Synchronization
 /// Who copies lends first and looks at the machine's phase then; a start stores its phase first and looks for a loan
 /// then. At least one of the two sees the other.
 final class DiskLoans: Sendable {
-    private let machines = Mutex<[MachineID: Int]>([:])
+    private struct Loan {
+        var readers = 0
+        var isExclusive = false
+    }
+
+    private let machines = Mutex<[MachineID: Loan]>([:])
     private let returned = Mutex<(@Sendable (MachineID) -> Void)?>(nil)
 
     /// None is lent.
@@ -18,16 +23,37 @@ final class DiskLoans: Sendable {
     /// Whether a machine's disk is being copied.
     func isLent(_ id: MachineID) -> Bool { machines.withLock { $0[id] != nil } }
 
-    /// Lends a machine's disk for the time of `body`.
-    func lend<T: Sendable>(_ id: MachineID, _ body: () async throws -> T) async rethrows -> T {
-        machines.withLock { $0[id, default: 0] += 1 }
-        defer {
-            machines.withLock { machines in
-                let left = (machines[id] ?? 1) - 1
-                machines[id] = left > 0 ? left : nil
-            }
-            returned.withLock { $0 }?(id)
+    /// Lends a machine's disk for the time of `body`. Errors: ``ErrorCode/conflict`` while a copy guest has it.
+    func lend<T: Sendable>(_ id: MachineID, _ body: () async throws -> T) async throws -> T {
+        let isFree = machines.withLock { machines in
+            if machines[id]?.isExclusive == true { return false }
+            machines[id, default: Loan()].readers += 1
+            return true
         }
+        guard isFree else {
+            throw CoveyError(
+                .conflict, "the VM's disk is in use by covey cp", remedy: "try again when the copy has finished",
+                resource: ResourceReference("vm", "\(id)"), retryable: true)
+        }
+        defer { release(id) }
         return try await body()
+    }
+
+    /// Lends a disk for writing, until ``release(_:)``. Returns false if it is lent already.
+    func acquireExclusively(_ id: MachineID) -> Bool {
+        machines.withLock { machines in
+            guard machines[id] == nil else { return false }
+            machines[id] = Loan(isExclusive: true)
+            return true
+        }
+    }
+
+    /// Ends one loan.
+    func release(_ id: MachineID) {
+        machines.withLock { machines in
+            let left = (machines[id]?.readers ?? 0) - 1
+            machines[id] = left > 0 ? Loan(readers: left) : nil
+        }
+        returned.withLock { $0 }?(id)
     }
 }

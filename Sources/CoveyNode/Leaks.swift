@@ -33,8 +33,10 @@ extension NodeAgent {
         let runs = try await host.repositories.runs.list(host.node)
         let machines = try await host.repositories.machines.list(node: host.node)
         let known = Set(machines.items.map { "\($0.metadata.id)" })
-        let current = Set(runs.items.map { "\($0.machine)-\($0.generation)" })
-        let tails = Set(runs.items.map { "\($0.machine.tail(12))-\($0.generation)" })
+        let copying = machines.items.map(\.metadata.id).filter { host.loans.isLent($0) }
+        let active = runs.items.map { ($0.machine, $0.generation) } + copying.map { ($0, CopyGuest.generation) }
+        let current = Set(active.map { "\($0.0)-\($0.1)" })
+        let tails = Set(active.map { "\($0.0.tail(12))-\($0.1)" })
         var found = Quarantine()
         for record in machines.setAside + runs.setAside {
             found.add(.record, "\(record.key)", at: "\(record.key)", "the record cannot be read: \(record.reason)")

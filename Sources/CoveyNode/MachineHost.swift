@@ -39,6 +39,8 @@ package struct MachineHost: Sendable {
     package var catalogs: any CatalogReader
     /// Disks of machines that are being copied.
     let loans = DiskLoans()
+    /// Guests that serve `covey cp` for stopped VMs.
+    let copyGuests = CopyGuests()
     /// Templates of snapshots that are being exported.
     let exports = Turns<TemplateID>()
     /// Snapshots that are being imported.

@@ -62,7 +62,7 @@ extension MachineWorker {
 }
 
 extension MachineHost {
-    /// Makes a machine's disk of another one's, which does not start meanwhile. Where that was never started there is
+    /// Makes a machine's disk of another one's, which does not start meanwhile. Where that has no disk yet there is
     /// nothing to copy, and the disk is made of the image at the first start.
     ///
     /// Errors: ``ErrorCode/conflict`` where the source runs or is gone, ``ErrorCode/exhausted`` on a full disk.
@@ -70,8 +70,8 @@ extension MachineHost {
         try await loans.lend(source.machine) {
             let machine = try await present(source)
             try MachineClone.check(machine)
-            guard machine.status.runGeneration > 0 || machine.status.copiedFrom != nil, let base = machine.spec.imageID
-            else { return }
+            let hasFiles = try await pool.run { [layout] in fileExists(layout.folder(source.machine)) }
+            guard hasFiles, let base = machine.spec.imageID else { return }
             let image = try await images.image(base)
             let (from, to) = (layout.disk(source.machine), layout.disk(id))
             try await pool.run { [layout] in try makeFolder(layout.folder(id)) }

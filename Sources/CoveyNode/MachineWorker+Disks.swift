@@ -18,7 +18,10 @@ extension MachineWorker {
         for mount in machine.spec.volumes where !mount.leaving {
             let volume = try await volume(mount)
             switch volume.status.state {
-            case .ready: if !mount.readOnly && host.volumeGate.isCopied(volume.metadata.id) { return false }
+            case .ready:
+                guard host.volumeGate.isBusy(volume.metadata.id, readOnly: mount.readOnly) else { continue }
+                wake(after: .seconds(1))
+                return false
             case .pending, .building: return false
             case .failed, .deleting:
                 throw CoveyError(
@@ -32,19 +35,14 @@ extension MachineWorker {
     /// The disks of a run that has begun: from then on nobody else gets them.
     func furtherDisks(_ machine: VirtualMachine) async throws -> [DiskPlan] {
         var disks: [DiskPlan] = []
-        if let scratch = machine.spec.scratch {
-            let path = host.layout.scratch(id)
-            try await host.volumes.makeScratch(at: path, size: scratch.size)
-            disks.append(
-                DiskPlan(path: path, format: .raw, readOnly: false, serial: MachineWorker.scratchSerial))
-        }
+        if let scratch = try await scratchDisk(machine) { disks.append(scratch) }
         // Those in places to be unplugged from come last: who takes them away changes no other disk's number.
         let mounts = machine.spec.volumes.filter { !$0.leaving }
         let isPlugged = { (mount: VolumeMount) in mount.volumeID.flatMap(machine.status.slot) != nil }
         for mount in mounts.filter({ !isPlugged($0) }) + mounts.filter(isPlugged) {
             let volume = try await volume(mount)
             let id = volume.metadata.id
-            if !mount.readOnly && host.volumeGate.isCopied(id) {
+            if host.volumeGate.isBusy(id, readOnly: mount.readOnly) {
                 throw CoveyError(
                     .conflict, "volume \(mount.volume) is being copied", remedy: "start the machine again",
                     resource: ResourceReference("volume", mount.volume), retryable: true)
@@ -52,6 +50,14 @@ extension MachineWorker {
             disks.append(try await disk(of: volume, mount, slot: machine.status.slot(of: id)))
         }
         return disks
+    }
+
+    /// The scratch disk, created on first use; nil if the VM has none.
+    func scratchDisk(_ machine: VirtualMachine) async throws -> DiskPlan? {
+        guard let scratch = machine.spec.scratch else { return nil }
+        let path = host.layout.scratch(id)
+        try await host.volumes.makeScratch(at: path, size: scratch.size)
+        return DiskPlan(path: path, format: .raw, readOnly: false, serial: MachineWorker.scratchSerial)
     }
 
     /// A volume as a disk of a VMM. Errors: ``ErrorCode/conflict`` for one that has to be repaired first.
@@ -118,5 +124,21 @@ extension MachineWorker {
             throw CoveyError(.internalError, "volume \(mount.volume) was not resolved")
         }
         return try await host.repositories.volumes.get(id)
+    }
+}
+
+extension DiskPlan {
+    /// The first two disks of every guest.
+    static func system(root: RootDisk, tools: String) -> [DiskPlan] {
+        let format: Format =
+            switch root.format {
+            case .raw: .raw
+            case .qcow2: .qcow2
+            }
+        var disk = DiskPlan(
+            path: root.path, format: format, backing: root.backing, readOnly: false, serial: "covey-root",
+            isDevice: root.isDevice)
+        disk.between = root.between
+        return [disk, DiskPlan(path: tools, format: .raw, readOnly: true, serial: "covey-tools")]
     }
 }

@@ -215,6 +215,7 @@ extension MachineWorker {
     func delete(_ machine: VirtualMachine) async throws {
         try await host.repositories.machines.updateStatus(id) { try $0.move(to: .deleting) }
         try host.faults.reach("delete.recorded")
+        try await host.copyGuests.abort(id, on: host)
         await endCopying()
         await endForking()
         await endMerging()

@@ -58,7 +58,7 @@ extension MachineWorker {
         guard let session = pluggingSession(active) else { return leave("its guest agent takes no disks now") }
         let volume = try await volume(mount)
         // Who copies it has entered first, or sees that this machine runs.
-        if !mount.readOnly && host.volumeGate.isCopied(id) {
+        if host.volumeGate.isBusy(id, readOnly: mount.readOnly) {
             wake(after: .seconds(1))
             return false
         }

@@ -26,6 +26,7 @@ extension MachineWorker {
             if kept == nil || machine.beginsAsCopy { try await channels.beginRun(id) }
             try await beginStart(machine, reason)
             if host.loans.isLent(id) { return false }
+            try await CopyGuest.removeVMM(of: id, on: host)
             try await preflight(machine, artifacts)
             let (disk, layers) = try await prepareDisk(machine, artifacts.image, kept)
             let hostKey = try await storedHostKey()
@@ -173,14 +174,14 @@ extension MachineWorker {
         run?.shares = watchShares(vmm.handle)
     }
 
-    private struct Artifacts {
+    struct Artifacts {
         var image: StoredImage
         var kernel: StoredKernel
         var configuration: ImageConfiguration
     }
 
     /// Image and kernel on this node; nil while they are being made, which brings a letter when it is over.
-    private func artifacts(_ machine: VirtualMachine) async throws -> Artifacts? {
+    func artifacts(_ machine: VirtualMachine) async throws -> Artifacts? {
         guard let imageID = machine.spec.imageID, let kernelID = machine.spec.kernelID else {
             throw CoveyError(.internalError, "vm \(machine.metadata.name) names no image or kernel by id")
         }
@@ -217,7 +218,7 @@ extension MachineWorker {
         try await host.pool.run { [host] in try host.preflight(needs) }
     }
 
-    private func wantedAccelerator(_ machine: VirtualMachine) -> Accelerator {
+    func wantedAccelerator(_ machine: VirtualMachine) -> Accelerator {
         machine.spec.accel == .auto ? host.settings.accelerator : machine.spec.accel
     }
 
@@ -270,27 +271,17 @@ extension MachineWorker {
         _ machine: VirtualMachine, _ artifacts: Artifacts, _ disk: RootDisk, _ further: [DiskPlan],
         _ interfaces: [InterfacePlan], _ generation: Int64, _ driver: any VMMDriver
     ) async throws -> LaunchPlan {
-        let format: DiskPlan.Format =
-            switch disk.format {
-            case .raw: .raw
-            case .qcow2: .qcow2
-            }
         var plan = LaunchPlan(
             machine: id, name: machine.metadata.name, instance: host.instance, runGeneration: generation,
             accelerator: try await driver.accelerator(wantedAccelerator(machine)), cpus: machine.spec.cpus,
             memory: machine.spec.memory,
             kernel: artifacts.kernel.elf, initramfs: artifacts.kernel.initramfs,
-            disks: [
-                DiskPlan(
-                    path: disk.path, format: format, backing: disk.backing, readOnly: false, serial: "covey-root",
-                    isDevice: disk.isDevice),
-                DiskPlan(path: artifacts.kernel.tools, format: .raw, readOnly: true, serial: "covey-tools"),
-            ] + further, diskLimit: machine.spec.diskLimit, interfaces: interfaces,
+            disks: DiskPlan.system(root: disk, tools: artifacts.kernel.tools) + further,
+            diskLimit: machine.spec.diskLimit, interfaces: interfaces,
             runFolder: host.layout.runFolder(id, generation), memoryFile: host.layout.memoryFile(id, generation),
             consoleLog: host.layout.console(id), consoleLimit: host.settings.consoleLimit,
             user: host.user(slot: try await host.repositories.machines.uidSlot(id)),
             slots: machine.status.shape?.slots?.count ?? 0)
-        plan.disks[0].between = disk.between
         plan.givesMemoryBack = machine.status.shape?.givesMemoryBack ?? false
         return plan
     }

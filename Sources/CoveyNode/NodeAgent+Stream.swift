@@ -8,7 +8,7 @@ extension NodeAgent {
     /// - Parameters:
     ///   - input: Waits for the caller's next bytes; nil ends that direction.
     ///   - output: Awaited for each piece, so that a slow caller slows the guest.
-    /// - Throws: ``ErrorCode/conflict`` where the machine does not run or something is in the way of a copy,
+    /// - Throws: ``ErrorCode/conflict`` where a dialled VM does not run or something is in the way of a copy,
     ///   ``ErrorCode/exhausted`` for a full file system in the guest, ``ErrorCode/unavailable`` where nobody listens or
     ///   the guest goes away, ``ErrorCode/unsupported`` where its agent is older.
     package func stream(
@@ -17,7 +17,21 @@ extension NodeAgent {
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
         let worker = try await runningWorker(machine.metadata.id)
-        let (session, _) = try await worker.session(within: .seconds(60))
+        let body: @Sendable (any GuestSession) async throws -> Void = { session in
+            try await self.stream(in: session, machine, purpose, input: input, output: output)
+        }
+        switch purpose {
+        case .pack(let wish): try await withFileSession(worker, path: wish.path, body)
+        case .unpack(let wish): try await withFileSession(worker, path: wish.path, body)
+        case .dial: try await body(try await worker.session(within: .seconds(60)).session)
+        }
+    }
+
+    private func stream(
+        in session: any GuestSession, _ machine: VirtualMachine, _ purpose: MachineStream,
+        input: @escaping @Sendable () async throws -> [UInt8]?,
+        output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
+    ) async throws {
         guard session.hello.abilities.contains(purpose.ability) else {
             throw CoveyError(
                 .unsupported, "the guest agent of vm \(machine.metadata.name) cannot do this yet",

@@ -46,6 +46,7 @@ package final class NodeAgent: Sendable {
             }
         }
         try await forgetFinishedRuns()
+        try await CopyGuest.removeOrphans(on: host)
         for operation in try await host.repositories.operations.list().items where isForMachine(operation) {
             early.keep(operation)
         }

@@ -26,6 +26,8 @@ package struct NodeLayout: Hashable, Sendable {
     package func hostKey(_ id: MachineID) -> String { "\(folder(id))/ssh-host-key" }
     /// The handle of the run that goes on.
     package func handle(_ id: MachineID) -> String { "\(folder(id))/handle.json" }
+    /// The handle of the ``CopyGuest``, from before its launch until it is gone.
+    func copyGuestHandle(_ id: MachineID) -> String { "\(folder(id))/copy-guest.json" }
     /// What the run was begun with, as a ``RunRecord``.
     package func runRecord(_ id: MachineID) -> String { "\(folder(id))/run.json" }
     /// The tools disk of a run that went on with kept memory.

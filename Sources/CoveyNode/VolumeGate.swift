@@ -7,6 +7,8 @@ internal import Synchronization
 /// here. So one of the two sees the other.
 package final class VolumeGate: Sendable {
     private let copied = Mutex<[VolumeID: Int]>([:])
+    /// Volumes that a copy guest has mounted read-write. The store allows detaching them, as their VM is stopped.
+    private let written = Mutex<Set<VolumeID>>([])
 
     /// A gate that nobody has entered.
     package init() {}
@@ -22,6 +24,24 @@ package final class VolumeGate: Sendable {
         }
     }
 
-    /// Whether a volume is being copied.
-    func isCopied(_ id: VolumeID) -> Bool { copied.withLock { $0[id] != nil } }
+    /// Reserves a volume for a copy guest. Returns false if it is busy.
+    func acquire(_ id: VolumeID, readOnly: Bool) -> Bool {
+        written.withLock { written in
+            if written.contains(id) || !readOnly && isCopied(id) { return false }
+            if readOnly { enter(id) } else { written.insert(id) }
+            return true
+        }
+    }
+
+    /// Undoes ``acquire(_:readOnly:)``.
+    func release(_ id: VolumeID, readOnly: Bool) {
+        if readOnly { leave(id) } else { written.withLock { _ = $0.remove(id) } }
+    }
+
+    /// Whether a volume cannot be opened in this mode now.
+    func isBusy(_ id: VolumeID, readOnly: Bool) -> Bool {
+        written.withLock { $0.contains(id) } || !readOnly && isCopied(id)
+    }
+
+    private func isCopied(_ id: VolumeID) -> Bool { copied.withLock { $0[id] != nil } }
 }

@@ -176,6 +176,12 @@ final class VolumeKeeper: Sendable {
     /// Whether no machine writes to a volume. Errors: ``ErrorCode/conflict``.
     private func checkUnused(_ id: VolumeID) async throws {
         let volume = try await host.repositories.volumes.get(id)
+        guard !host.volumeGate.isBusy(id, readOnly: true) else {
+            throw CoveyError(
+                .conflict, "volume \(volume.metadata.name) is in use by covey cp",
+                remedy: "try again when the copy has finished",
+                resource: ResourceReference("volume", volume.metadata.name), retryable: true)
+        }
         for user in volume.spec.attachments where !user.readOnly {
             do {
                 let machine = try await host.repositories.machines.get(user.machine)

@@ -10,7 +10,7 @@ struct CopyCommand: Verb {
         discussion: """
             A place is a path of this host or VM:PATH; - is a tar archive on standard input or output. A folder goes into \
             a folder that exists, or becomes the one that does not; /. behind its name means its content. A file is \
-            put in place whole or not at all.
+            put in place whole or not at all. A stopped VM stays stopped, and its command does not run.
 
             Example: covey cp ./site web:/srv
             """)

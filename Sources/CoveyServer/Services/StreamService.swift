@@ -17,7 +17,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
         request: Covey_V1_PackRequest, response: RPCWriter<Covey_V1_PackResponse>, context call: ServerContext
     ) async throws {
         try check(path: request.path)
-        let machine = try await machines.running(try await machines.machine(request.tenant, request.name))
+        let machine = try await machines.machine(request.tenant, request.name)
         let wish = PackWish(
             path: request.path, user: request.user.isEmpty ? nil : request.user, followsLink: request.followLink,
             isExact: request.exact)
@@ -42,7 +42,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
             throw CoveyError(.invalid, "the first message of an unpack is not its start")
         }
         try check(path: start.path)
-        let machine = try await machines.running(try await machines.machine(start.tenant, start.name))
+        let machine = try await machines.machine(start.tenant, start.name)
         let wish = UnpackWish(
             path: start.path, user: start.user.isEmpty ? nil : start.user, isExact: start.exact,
             isPlainArchive: start.plainArchive)

@@ -180,7 +180,7 @@ package final class SimulatedSession: GuestSession {
         hello = GuestHello(
             abilities: [
                 .exec, .clock, .shutdown, .mounts, .shares, .network, .figures, .growth, .identity, .health, .hold,
-                .plugging, .fork,
+                .plugging, .fork, .copy,
             ],
             agentVersion: "simulated", bootID: name,
             timings: GuestBootTimings(agentStarted: .milliseconds(1), rootMounted: .milliseconds(2)),
@@ -354,7 +354,13 @@ package final class SimulatedSession: GuestSession {
     }
 
     package func stream(_ request: GuestStreamRequest) async throws -> any GuestExecStream {
-        throw CoveyError(.unsupported, "a simulated guest has no streams")
+        // A stream carries nothing, and ends with its input.
+        let id = try guest { guest -> String in
+            let id = "stream-\(guest.execs.count)"
+            guest.execs[id] = SimulatedGuest.Exec()
+            return id
+        }
+        return SimulatedStream(host, name, id, from: 0)
     }
 
     package func listen(_ isListening: Bool) {}
@@ -403,7 +409,10 @@ private final class SimulatedStream: GuestExecStream {
 
     func acknowledge(_ output: GuestOutput, through offset: UInt64) async throws {}
     func write(_ bytes: [UInt8]) async throws {}
-    func closeInput() async throws {}
+    func closeInput() async throws {
+        guard id.hasPrefix("stream-") else { return }
+        host.change { $0.processes[self.name]?.guest.execs[self.id]?.exit = .exited(0) }
+    }
     func resize(_ size: GuestTerminalSize) async throws {}
     func signal(_ number: Int32) async throws {
         host.change { $0.processes[self.name]?.guest.execs[self.id]?.exit = .signalled(number) }

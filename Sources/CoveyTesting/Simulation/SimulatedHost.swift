@@ -180,8 +180,10 @@ package final class SimulatedHost: Sendable {
             switch event {
             case .launched(let machine, let generation):
                 if let other = living[machine] { found.append("\(machine) runs twice: \(other) and \(generation)") }
-                if generation <= highest[machine] ?? 0 { found.append("\(machine) repeats run \(generation)") }
                 living[machine] = generation
+                // Generation 0 is a copy guest, which is no run.
+                if generation == 0 { continue }
+                if generation <= highest[machine] ?? 0 { found.append("\(machine) repeats run \(generation)") }
                 highest[machine] = generation
             case .booted(let machine, let generation):
                 if living[machine] != generation { found.append("\(machine) boots \(generation) unlaunched") }

@@ -1,0 +1,77 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+
+extension NodeAgent {
+    /// Runs `body` with a session that reaches a VM's files: its own guest's if it runs, a ``CopyGuest``'s if it is
+    /// stopped. Waits while the VM starts or stops.
+    func withFileSession(_ worker: MachineWorker, path: String, _ body: (any GuestSession) async throws -> Void)
+        async throws
+    {
+        let changes = worker.readiness.subscribe()
+        let end = ContinuousClock.now + host.settings.readyLimit
+        while true {
+            try await worker.checkAwake()
+            if let session = await worker.lastingSession { return try await body(session) }
+            let machine = try await host.repositories.machines.get(worker.id)
+            // A start waits for the guest, so the second half of a copy within one VM must not wait for the start.
+            if try machine.allowsCopyGuest() || host.copyGuests.isActive(worker.id) {
+                try machine.checkIsOnDisk(path)
+                if try await host.copyGuests.withSession(of: worker, body) { return }
+            }
+            try await withDeadline(max(end - .now, .zero), "waiting for vm \(machine.metadata.name) to start or stop") {
+                for await _ in changes { break }
+            }
+        }
+    }
+}
+
+extension MachineWorker {
+    /// The session of a run that is not about to end. A client sees the exit code before the VM has stopped.
+    fileprivate var lastingSession: (any GuestSession)? {
+        let hasExited = channels.channels(id).contains { $0.id == mainExecID && $0.exitCode != nil }
+        return hasExited || run?.isGoingDown == true ? nil : readySession?.session
+    }
+}
+
+extension VirtualMachine {
+    /// Whether the VM is stopped and its disk is idle. Errors: ``ErrorCode/conflict`` if waiting would not help.
+    func allowsCopyGuest() throws(CoveyError) -> Bool {
+        let name = metadata.name
+        let resource = ResourceReference("vm", name)
+        guard !spec.deleting else { throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource) }
+        let isStarting = spec.wanted != .stopped && spec.hold == nil && spec.startRequest > status.observedStart
+        guard status.phase == .stopped || status.phase == .failed, !isStarting, pendingFork == nil,
+            status.suspended?.template == nil, spec.source == nil || status.copiedFrom != nil
+        else { return false }
+        guard status.suspended == nil else {
+            throw CoveyError(
+                .conflict, "vm \(name) is suspended, and its file systems are still mounted in its saved memory",
+                remedy: "resume it, then copy: covey vm resume \(name)", resource: resource)
+        }
+        guard !beginsAsCopy else {
+            throw CoveyError(
+                .conflict, "vm \(name) has not been restored from its snapshot or fork yet",
+                remedy: "finish the restore: covey vm start \(name)", resource: resource)
+        }
+        return true
+    }
+
+    /// Errors: ``ErrorCode/conflict`` for a path whose content exists only while the VM runs.
+    fileprivate func checkIsOnDisk(_ path: String) throws(CoveyError) {
+        var parts: [Substring] = []
+        for part in path.split(separator: "/") where part != "." {
+            if part == ".." { _ = parts.popLast() } else { parts.append(part) }
+        }
+        let disks = spec.volumes.map(\.path) + [spec.scratch?.path].compactMap { $0 }
+        let mounts = disks + spec.shares.map(\.path) + ["/dev", "/proc", "/sys"]
+        let mount = mounts.filter { parts.starts(with: $0.split(separator: "/")) }.max { $0.count < $1.count }
+        guard let mount, !disks.contains(mount) else { return }
+        let share = spec.shares.first { $0.path == mount }
+        throw CoveyError(
+            .conflict, "vm \(metadata.name) is stopped, and \(mount) is mounted only while it runs",
+            remedy: share.map { "use the host directory \($0.hostPath)" } ?? "use a path on its root disk or a volume",
+            resource: ResourceReference("vm", metadata.name))
+    }
+}
