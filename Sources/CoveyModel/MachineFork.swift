@@ -100,11 +100,12 @@ extension VirtualMachine {
                 resource: resource, retryable: true)
         }
         guard spec.wanted == .running, status.phase == .running || status.phase.isBeginning else {
+            let start = finishedJobRemedy ?? "covey vm start \(name) starts it"
             let remedy =
                 status.phase == .paused
                 ? "covey vm resume \(name)"
                 : status.phase.holdsNothing
-                    ? "covey vm clone copies a machine that stands still; covey vm start \(name) starts it"
+                    ? "covey vm clone copies a machine that stands still; \(start)"
                     : "wait until it runs: covey vm wait \(name) --for running"
             throw CoveyError(
                 .conflict, "vm \(name) is \(status.phase.rawValue), and only a machine that runs can be forked",

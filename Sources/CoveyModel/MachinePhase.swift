@@ -130,3 +130,16 @@ extension MachinePhase {
         }
     }
 }
+
+extension VirtualMachine {
+    /// The remedy for a VM whose command has exited, where a start would run that again; nil for any other VM.
+    package var finishedJobRemedy: String? {
+        guard status.lastEnd == .programExited else { return nil }
+        let name = metadata.name
+        return "its command has exited, and starting it would run the command again; "
+            + "get its output with covey logs \(name), and its files with covey cp \(name):PATH DEST"
+    }
+
+    /// The remedy for a request that needs this VM running.
+    package var notRunningRemedy: String { finishedJobRemedy ?? status.phase.wayToRun(metadata.name) }
+}

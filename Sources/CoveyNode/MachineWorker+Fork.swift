@@ -224,7 +224,7 @@ extension MachineWorker {
             // One that is suspended is forked once it goes on, unless its start has failed.
             guard machine.status.suspended == nil || machine.status.phase == .failed else { return false }
             let error = CoveyError(
-                .conflict, "vm \(machine.metadata.name) ended before it was forked", remedy: "covey vm start")
+                .conflict, "vm \(machine.metadata.name) ended before it was forked", remedy: machine.notRunningRemedy)
             try await forget(request, machine)
             try await store(ForkOutcome(template: request.template, error: error))
             return true

@@ -24,7 +24,7 @@ extension MachineWorker {
     /// What a machine has used. Errors: ``ErrorCode/conflict`` where it does not run.
     func figures() async throws -> MachineFigures {
         guard let active = run else {
-            throw CoveyError(.conflict, "the machine does not run", remedy: "covey vm start")
+            throw CoveyError(.conflict, "the machine does not run", remedy: "see why: covey vm explain")
         }
         var figures = MachineFigures(at: host.clock.now())
         if let vmm = active.vmm as? any MeasuredVMM {

@@ -143,7 +143,8 @@ extension MachineWorker {
             if status.suspended != nil { return Verdict(state: .succeeded) }
             return Verdict(
                 state: .failed,
-                error: CoveyError(.conflict, "the machine ended before its memory was kept", remedy: "covey vm start"))
+                error: CoveyError(
+                    .conflict, "the machine ended before its memory was kept", remedy: machine.notRunningRemedy))
         case .resumeMachine:
             if spec.wanted != .running { return Verdict(state: .cancelled) }
             return verdictOfLiving(status, goal: .running)
@@ -169,7 +170,8 @@ extension MachineWorker {
         case .stopped, .failed:
             return Verdict(
                 state: .failed,
-                error: status.lastError ?? CoveyError(.conflict, "the machine has ended", remedy: "covey vm start"))
+                error: status.lastError
+                    ?? CoveyError(.conflict, "the machine has ended", remedy: "see why: covey vm explain"))
         case .pending, .scheduled, .preparing, .starting, .running, .paused, .stopping, .deleting, .unknown:
             return nil
         }

@@ -144,7 +144,7 @@ extension MachineWorker {
         let machine = try await host.repositories.machines.get(id)
         guard run == nil, machine.spec.wanted != .running || machine.isOver(at: host.clock.now()) else { return }
         throw CoveyError(
-            .conflict, "vm \(name) is \(machine.status.phase.rawValue)", remedy: machine.status.phase.wayToRun(name),
+            .conflict, "vm \(name) is \(machine.status.phase.rawValue)", remedy: machine.notRunningRemedy,
             resource: ResourceReference("vm", "\(id)"))
     }
 

@@ -127,7 +127,7 @@ extension VirtualMachine {
         case .pending, .scheduled, .preparing, .starting, .stopping, .deleting:
             return operation.map { "see how far it is: covey operation watch \($0.metadata.id)" }
         case .running: return isReady ? nil : "see what it says: covey logs --console \(name)"
-        case .paused, .stopped: return phase.wayToRun(name)
+        case .paused, .stopped: return finishedJobRemedy ?? phase.wayToRun(name)
         case .failed: return MachinePhase.stopped.wayToRun(name)
         case .unknown: return "see what its host says: covey doctor"
         }

@@ -58,7 +58,7 @@ struct SSHCommand: Verb {
             guard machine.spec.wanted == .running else {
                 throw CoveyError(
                     .conflict, "vm \(machine.metadata.name) is \(machine.status.phase.rawValue)",
-                    remedy: machine.status.phase.wayToRun(machine.metadata.name))
+                    remedy: machine.notRunningRemedy)
             }
         }
         return try SSHCommand.become(program, call)

@@ -156,7 +156,7 @@ extension VirtualMachineService {
         case .paused, .stopping, .stopped, .failed, .deleting: break
         }
         throw CoveyError(
-            .conflict, "vm \(name) is \(phase.rawValue)", remedy: phase.wayToRun(name),
+            .conflict, "vm \(name) is \(phase.rawValue)", remedy: machine.notRunningRemedy,
             resource: ResourceReference("vm", name))
     }
 }

@@ -53,7 +53,8 @@ extension VirtualMachineService {
     private func refusal(_ machine: VirtualMachine, _ why: String) -> CoveyError {
         let name = machine.metadata.name
         return CoveyError(
-            .conflict, "vm \(name) is \(machine.status.phase.rawValue): \(why)", remedy: "covey vm start \(name)",
+            .conflict, "vm \(name) is \(machine.status.phase.rawValue): \(why)",
+            remedy: machine.finishedJobRemedy ?? "covey vm start \(name)",
             resource: ResourceReference("vm", name), retryable: false)
     }
 }
