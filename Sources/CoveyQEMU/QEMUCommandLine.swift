@@ -96,6 +96,8 @@ struct QEMUCommandLine: Sendable {
             "-machine",
             "microvm,rtc=on,acpi=on,pcie=\(plan.slots > 0 ? "on" : "off"),usb=off,memory-backend=mem0,dump-guest-core=off",
             "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-S",
+            // The default is SeaBIOS on most hosts, whose ACPI tables share a page with the end of the initramfs.
+            "-bios", "qboot.rom",
             // Modern virtio; vhost-user devices take nothing else.
             "-global", "virtio-mmio.force-legacy=false",
             "-smp", "\(plan.cpus)",

@@ -230,6 +230,8 @@ private let goldenLine = """
     none
     -no-reboot
     -S
+    -bios
+    qboot.rom
     -global
     virtio-mmio.force-legacy=false
     -smp
