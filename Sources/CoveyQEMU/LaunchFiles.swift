@@ -8,6 +8,8 @@ internal import Glibc
 struct LaunchFiles: Sendable {
     /// The descriptors with the numbers that QEMU knows them by.
     private(set) var descriptors: [PassedDescriptor] = []
+    /// The saved state, sent over QMP once the version is known; nil if the guest boots.
+    private(set) var state: SharedDescriptor?
 
     /// Opens and makes all files and sockets of a plan. Blocks; what was made is registered for undoing first.
     /// Errors: ``ErrorCode/notFound`` and ``ErrorCode/corrupt`` for kernel, initramfs and disks,
@@ -41,8 +43,8 @@ struct LaunchFiles: Sendable {
                 throw error.coveyError.with(context: "the folder \(share.folder.hostPath) is not served")
             }
         }
-        if let state = plan.state, let number = numbers.state {
-            pass(try Self.open(state.path, "memory of the machine", .readOnly), number)
+        if let path = plan.state?.path {
+            state = SharedDescriptor(try Self.open(path, "memory of the machine", .readOnly))
         }
         if let memory = plan.state?.memory {
             descriptors.append(PassedDescriptor(memory, as: numbers.memory))

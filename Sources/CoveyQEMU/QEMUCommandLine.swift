@@ -32,8 +32,6 @@ struct DescriptorNumbers: Hashable, Sendable {
     var consoleKeeper: Int32
     /// The connections to those who serve the shared folders, in the plan's order.
     var shares: [Int32]
-    /// What the guest goes on from, where it does not boot.
-    var state: Int32?
 
     /// The guest memory's, in every VMM.
     static let memory: Int32 = 10
@@ -56,7 +54,6 @@ struct DescriptorNumbers: Hashable, Sendable {
         consoleKeeper = number()
         interfaces = plan.interfaces.map { _ in number() }
         shares = plan.shares.map { _ in number() }
-        state = plan.state.map { _ in number() }
     }
 }
 

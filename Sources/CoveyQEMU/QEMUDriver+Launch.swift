@@ -67,7 +67,7 @@ extension QEMUDriver {
 
     private func start(_ plan: LaunchPlan, _ binary: String, _ undo: UndoList) async throws -> QEMUMachine {
         let tsc = plan.accelerator == .tcg ? try await HostClock.frequency(pool) : nil
-        let (process, stream, command) = try await spawn(plan, binary, tsc, undo)
+        let (process, stream, command, state) = try await spawn(plan, binary, tsc, undo)
         let client = QMPClient(stream)
         let watch = ExitWatch(plan.processName, supervisor) { client.close() }
         do {
@@ -78,9 +78,9 @@ extension QEMUDriver {
                 throw CoveyError(.failure, "QEMU started in state \(status ?? "unknown") instead of \(first)")
             }
             try await client.execute("chardev-change", command.consoleWithInput, within: deadlines.ready)
-            if let number = command.numbers.state {
+            if let state {
                 if plan.state?.memory != nil { try await client.leaveMemoryOut(true) }
-                try await client.load(from: number, within: deadlines.load(plan.memory))
+                try await client.load(from: state, version: version, within: deadlines.load(plan.memory))
                 if plan.state?.memory != nil { try await client.leaveMemoryOut(false) }
             }
             let handle = MachineHandle(plan: plan, driver: .qemu, vmmVersion: version, process: process.identity)
@@ -100,7 +100,7 @@ extension QEMUDriver {
     /// and starts QEMU.
     private func spawn(
         _ plan: LaunchPlan, _ binary: String, _ tsc: UInt64?, _ undo: UndoList
-    ) async throws -> (SupervisedProcess, ByteStream, QEMUCommandLine) {
+    ) async throws -> (SupervisedProcess, ByteStream, QEMUCommandLine, state: SharedDescriptor?) {
         let numbers = DescriptorNumbers(plan)
         let files = try await pool.run { [openTap] in try LaunchFiles(plan, numbers, undo: undo, openTap: openTap) }
         let stream = try await ByteStream.connect(to: plan.controlSocket, reactor: reactor)
@@ -117,7 +117,7 @@ extension QEMUDriver {
             let process = try await withDeadline(deadlines.supervisor, "starting QEMU") { [supervisor] in
                 try await supervisor.spawn(request)
             }
-            return (process, stream, command)
+            return (process, stream, command, files.state)
         } catch let error as CoveyError where error.code == .conflict {
             // Somebody else's process has the name, and must not be ended.
             undo.dropLast()

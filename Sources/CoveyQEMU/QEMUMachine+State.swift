@@ -103,9 +103,7 @@ extension QMPClient {
             // Of a descriptor's set QEMU takes what was opened for just what it does.
             return (file, SharedDescriptor(try openFile("/proc/self/fd/\(file.raw)", .writeOnly)))
         }
-        guard let set = try await execute("add-fd", passing: writer)["fdset-id"]?.whole else {
-            throw CoveyError(.corrupt, "QEMU does not say where it has put a descriptor")
-        }
+        let set = try await addDescriptorSet(writer)
         let saved: Result<Void, any Error>
         do {
             let arguments: JSONValue = .object([
@@ -122,9 +120,29 @@ extension QMPClient {
         return try await pool.run { try DeviceState.sections(of: file) }
     }
 
-    /// Reads what a guest goes on from, from a descriptor that QEMU was started with.
-    func load(from number: Int32, within limit: Duration) async throws {
-        try await execute("migrate-incoming", .object(["uri": .string("fd:\(number)")]), within: limit)
+    /// Loads a saved state. QEMU 9.1 deprecated `fd:` for regular files, and is the first whose `file:` is documented
+    /// to take a descriptor set. Source: QEMU, docs/about/deprecated.rst.
+    func load(from file: SharedDescriptor, version: String, within limit: Duration) async throws {
+        if version.split(separator: ".").compactMap({ Int($0) }).lexicographicallyPrecedes([9, 1]) {
+            try await execute("getfd", .object(["fdname": .string("state")]), passing: file)
+            try await migrate(from: "fd:state", within: limit)
+        } else {
+            let set = try await addDescriptorSet(file)
+            try await migrate(from: "file:/dev/fdset/\(set)", within: limit)
+            // An open descriptor would keep the file's disk space allocated after it is deleted.
+            try await execute("remove-fd", .object(["fdset-id": .integer(set)]))
+        }
+    }
+
+    private func addDescriptorSet(_ file: SharedDescriptor) async throws -> Int64 {
+        guard let set = try await execute("add-fd", passing: file)["fdset-id"]?.whole else {
+            throw CoveyError(.corrupt, "QEMU's response to add-fd has no fdset-id")
+        }
+        return set
+    }
+
+    private func migrate(from uri: String, within limit: Duration) async throws {
+        try await execute("migrate-incoming", .object(["uri": .string(uri)]), within: limit)
         try await withDeadline(limit, "QEMU reading the machine's memory") { try await self.awaitMigration() }
     }
 
