@@ -168,6 +168,10 @@ static int enter_namespace(const struct covey_spawn *request) {
     return 0;
 }
 
+#ifndef SYS_fchmodat2
+#define SYS_fchmodat2 452
+#endif
+
 // Of a system call, the number or the lower half of an argument.
 #define FILTERED(member) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, member))
 #define ON_CALL(number, forward) BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, number, forward, 0)
@@ -182,6 +186,9 @@ static int filter_calls(void) {
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, OWN_ARCHITECTURE, 1, 0),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
         FILTERED(nr),
+        // openat2 keeps its mode where a filter cannot read it. On ENOSYS callers fall back to the calls below.
+        ON_CALL(SYS_openat2, 16),
+        ON_CALL(SYS_fchmodat2, 8),
         ON_CALL(SYS_setgroups, 13),
         ON_CALL(SYS_fchmod, 4),
         ON_CALL(SYS_fchmodat, 5),
@@ -197,6 +204,7 @@ static int filter_calls(void) {
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
     };
     struct sock_fprog program = {sizeof code / sizeof *code, code};
     CALL(SYS_prctl, PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);

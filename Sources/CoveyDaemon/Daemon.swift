@@ -220,7 +220,7 @@ package struct Daemon: Sendable {
         guard Virtiofsd.find() == nil else { return nil }
         return Condition(
             type: Condition.shares, state: .no, reason: "VirtiofsdMissing",
-            message: "virtiofsd is not installed, so no folder can be shared: apt-get install qemu-system-common",
+            message: "virtiofsd is not installed, so no folder can be shared: \(Virtiofsd.installHint)",
             since: now)
     }
 

@@ -5,8 +5,10 @@ internal import Glibc
 
 /// Serves folders by Debian's virtiofsd, in a user namespace with the rights of the user who shared the folder.
 package struct Virtiofsd: FolderServer {
-    /// Where Debian's `qemu-system-common` puts the program.
-    package static let programs = ["/usr/lib/qemu/virtiofsd"]
+    /// Where the packages `virtiofsd` and Debian 12's `qemu-system-common` install the binary.
+    package static let programs = ["/usr/libexec/virtiofsd", "/usr/lib/qemu/virtiofsd"]
+    /// How to install it.
+    package static let installHint = "apt-get install virtiofsd (on Debian 12: qemu-system-common)"
     /// How long the supervisor may take to start it.
     private static let patience = Duration.seconds(20)
     /// The number of the listening socket.
@@ -40,11 +42,14 @@ package struct Virtiofsd: FolderServer {
         guard let program = Virtiofsd.find(programs) else {
             throw CoveyError(
                 .unsupported, "virtiofsd is not installed, so no folder can be shared",
-                remedy: "apt-get install qemu-system-common")
+                remedy: Virtiofsd.installHint)
         }
         let folder = plan.folder
         guard folder.uid != .max, folder.gid != .max else {
             throw CoveyError(.internalError, "nobody's rights are known for the folder \(folder.hostPath)")
+        }
+        let flavor = try await pool.run { @Sendable () throws in
+            VirtiofsdFlavor(versionOutput: try ProgramOutput(of: [program, "--version"]).text)
         }
         let (listener, served) = try await pool.run { [users] in
             let served = ServedFolder(
@@ -52,7 +57,7 @@ package struct Virtiofsd: FolderServer {
                 groups: try users.groups(of: folder.uid, with: folder.gid))
             return (SharedDescriptor(try Virtiofsd.listen(plan.socket)), served)
         }
-        let request = Virtiofsd.request(plan, program: program, served, listener)
+        let request = Virtiofsd.request(plan, program: program, flavor, served, listener)
         _ = try await withDeadline(Virtiofsd.patience, "starting virtiofsd") { [supervisor] in
             try await supervisor.spawn(request)
         }
@@ -69,22 +74,13 @@ package struct Virtiofsd: FolderServer {
     /// How the process is started. What it keeps of each file that the guest knows takes memory and a descriptor: these stay
     /// at the supervisor's own bound. Guest memory that it is the first to write to counts as its own.
     static func request(
-        _ plan: SharePlan, program: String, _ served: ServedFolder, _ listener: SharedDescriptor
+        _ plan: SharePlan, program: String, _ flavor: VirtiofsdFlavor, _ served: ServedFolder, _ listener: SharedDescriptor
     ) -> SpawnRequest {
         var request = SpawnRequest(
-            name: plan.processName, arguments: arguments(program), user: plan.folder.uid, groups: plan.folder.groups,
+            name: plan.processName, arguments: [program, "--fd=\(socket)"] + flavor.options, user: plan.folder.uid, groups: plan.folder.groups,
             descriptors: [PassedDescriptor(listener, as: socket)], errorLog: plan.errorLog,
             limits: ResourceLimits(memory: ByteCount(plan.memory.bytes + ByteCount.mebibytes(512).bytes), tasks: 64))
         request.serving = served
         return request
-    }
-
-    /// The command line. Files are looked at again after a second, and their content when they are opened (`cache=auto`),
-    /// so that both sides see each other's changes; locks stay within the machine.
-    static func arguments(_ program: String) -> [String] {
-        [
-            program, "--fd=\(socket)", "-f", "-o", "source=\(ServedFolder.seenAt)", "-o", "sandbox=namespace", "-o",
-            "cache=auto", "-o", "log_level=warn", "--rlimit-nofile=0",
-        ]
     }
 }

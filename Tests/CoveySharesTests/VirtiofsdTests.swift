@@ -30,7 +30,7 @@ import Testing
             path: folder.hostPath, readOnly: true, users: [IDRange(inside: 0, outside: 1000, count: 1)],
             groups: [IDRange(inside: 0, outside: 100, count: 1)])
         let listener = SharedDescriptor(try openFile("/dev/null", .readOnly))
-        let request = Virtiofsd.request(try Self.plan(folder), program: "/bin/v", served, listener)
+        let request = Virtiofsd.request(try Self.plan(folder), program: "/bin/v", .qemu, served, listener)
         #expect(
             request.arguments == [
                 "/bin/v", "--fd=3", "-f", "-o", "source=/mnt", "-o", "sandbox=namespace", "-o", "cache=auto", "-o",
@@ -41,6 +41,13 @@ import Testing
         #expect(request.limits.memory == .mebibytes(768))
     }
 
+    @Test("the implementation is recognised by its version output")
+    func flavor() {
+        #expect(VirtiofsdFlavor(versionOutput: "virtiofsd version 7.2.22 (Debian 1:7.2+dfsg-7)\n") == .qemu)
+        #expect(VirtiofsdFlavor(versionOutput: "virtiofsd 1.13.2\n") == .rust)
+        #expect(VirtiofsdFlavor(versionOutput: "virtiofsd backend 1.10.0\n") == .rust)
+    }
+
     @Test("where virtiofsd is missing, the error names the package")
     func missing() async throws {
         let server = Virtiofsd(supervisor: NoSupervisor(), programs: ["/nonexistent/virtiofsd"])
@@ -49,7 +56,7 @@ import Testing
                 try Self.plan(SharedFolder(hostPath: "/a", path: "/b", uid: 1, gid: 1)))
         }
         #expect(error?.code == .unsupported)
-        #expect(error?.remedy == "apt-get install qemu-system-common")
+        #expect(error?.remedy == "apt-get install virtiofsd (on Debian 12: qemu-system-common)")
     }
 
     @Test("a folder whose user is not known is served to nobody")
