@@ -134,7 +134,8 @@ struct EtcdJoinTests {
             var times = EtcdMember.Times.short
             times.stall = .seconds(4)
             let deaf = "\(hosts[0].place)/deaf"
-            try writeFileAtomically(deaf, Array("#!/bin/sh\nexec sleep 600\n".utf8), mode: 0o755)
+            let script = "#!/bin/sh\n[ $1 != --version ] || exec etcd --version\nexec sleep 600\n"
+            try writeFileAtomically(deaf, Array(script.utf8), mode: 0o755)
             let open = try await tool("chmod", ["755", hosts[0].place])
             #expect(open.isEmpty)
             try await second.start(joining: [first], program: deaf, times: times)

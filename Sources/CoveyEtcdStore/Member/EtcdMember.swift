@@ -224,9 +224,10 @@ package final class EtcdMember: Sendable {
         let trusted = try await pool.run { [self] in try certificates(nil).trusted() }
         try await change { $0.trusted = trusted }
         let record = try await stored()
+        let version = try await pool.run { @Sendable [program] () throws in try EtcdVersion(ofBinary: program) }
         let request = SpawnRequest(
             name: Self.process,
-            arguments: MemberFolder.arguments(record, program: program, quota: times.quota, alone: alone),
+            arguments: MemberFolder.arguments(record, program: program, version: version, quota: times.quota, alone: alone),
             environment: ["PATH": "/usr/bin:/bin"], workingDirectory: folder.path,
             user: folder.user,
             console: ConsoleLog(number: 2, path: "\(folder.path)/etcd.log", limit: .mebibytes(4)),
@@ -235,11 +236,7 @@ package final class EtcdMember: Sendable {
             state.begun = .now
             state.served = false
         }
-        do { _ = try await supervisor.spawn(request) } catch let error as CoveyError where error.code == .notFound {
-            throw CoveyError(
-                .notFound, "etcd is not installed: there is no \(program)", remedy: "apt-get install etcd-server",
-                resource: error.resource)
-        }
+        _ = try await supervisor.spawn(request)
     }
 
     /// Ends it as its operator would, or with force after a while, and forgets it; nothing where there is none.

@@ -101,7 +101,7 @@ package struct MemberFolder: Hashable, Sendable {
     ///
     /// - Parameter alone: Whether it goes on without the members that it knows of, once.
     static func arguments(
-        _ member: MemberRecord, program: String, quota: ByteCount, alone: Bool = false
+        _ member: MemberRecord, program: String, version: EtcdVersion, quota: ByteCount, alone: Bool = false
     ) -> [String] {
         let near = "https://\(member.near)"
         let client = member.host.map { "https://\(EtcdEndpoint(host: $0, port: member.clientPort))" } ?? near
@@ -113,13 +113,10 @@ package struct MemberFolder: Hashable, Sendable {
             "--initial-cluster-token", member.token, "--cert-file", "pki/member.pem", "--key-file", "pki/member.key",
             "--trusted-ca-file", "pki/ca.pem", "--client-cert-auth", "--peer-cert-file", "pki/member.pem",
             "--peer-key-file", "pki/member.key", "--peer-trusted-ca-file", "pki/ca.pem", "--peer-client-cert-auth",
-            // A host may send from another of its addresses than the one that it listens on.
-            "--experimental-peer-skip-client-san-verification",
             "--pre-vote", "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1h",
             "--snapshot-count", "10000", "--quota-backend-bytes", "\(quota.bytes)",
-            "--experimental-initial-corrupt-check", "--experimental-watch-progress-notify-interval", "10s",
             "--logger", "zap", "--log-outputs", "stderr", "--log-level", "warn",
-        ] + (alone ? ["--force-new-cluster"] : [])
+        ] + version.flags + (alone ? ["--force-new-cluster"] : [])
     }
 }
 
