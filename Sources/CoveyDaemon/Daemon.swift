@@ -116,7 +116,7 @@ package struct Daemon: Sendable {
             drivers: drivers, supervisor: guardClient,
             memories: ProcessMemoryKeeper(guardClient, user: MachineHost.keeper(identity.instance), pool: pool),
             images: ImageStore(root: paths.images, layers: layers, mirror: settings.imageMirror),
-            kernels: KernelStore(root: paths.kernels, agent: paths.guestProgram),
+            kernels: KernelStore(root: paths.kernels, agent: paths.guestProgram, mirror: settings.imageMirror),
             disks: RootDisks(
                 disks.first(where: \.chosen)?.strategy ?? .qcow2, instance: identity.instance,
                 merger: QEMULayerMerger(),

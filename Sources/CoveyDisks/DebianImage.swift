@@ -90,15 +90,18 @@ struct DebianImage {
         let count = Atomic<Int64>(0)
         let complaints = Mutex(AptComplaints())
         let excluded = ["/usr/share/doc/*", "/usr/share/man/*", "/usr/share/info/*", "/usr/share/locale/*"]
-        let options =
+        var options =
             [
                 "--verbose", "--mode=root", "--format=directory", "--variant=minbase",
-                "--include=\((DebianImage.packages + options.packages).joined(separator: ","))",
+                "--include=\((DebianImage.packages + self.options.packages).joined(separator: ","))",
                 // Saves perl, which only the usrmerge package wants.
                 "--hook-dir=\(DebianImage.hooks)",
                 // The host's file system is not what a crash must not hurt: the image is made whole or not at all.
                 "--dpkgopt=force-unsafe-io", "--aptopt=Acquire::Languages \"none\"",
             ] + excluded.map { "--dpkgopt=path-exclude=\($0)" } + ["--dpkgopt=path-include=/usr/share/doc/*/copyright"]
+        if try await !DebianArchive.isConfiguredOnHost(pool) {
+            options.append("--keyring=\(try DebianArchive.keyring())")
+        }
         // Namespaces of its own: what it mounts never shows here, and no child outlives it.
         let arguments =
             ["--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc"]

@@ -1,36 +1,23 @@
 internal import CoveyModel
 internal import CoveySystem
 
-/// Debian's cloud kernel through the host's apt, which checks signatures and digests.
+/// Debian's cloud kernel.
 enum DebianKernelPackage {
     private static let meta = "linux-image-cloud-amd64"
-    // Root's apt would else drop to a user that cannot enter our folder, and warn.
-    private static let sandbox = ["-q", "-o", "APT::Sandbox::User=root"]
 
     /// Fetches the package that holds the kernel. Returns its path.
     ///
     /// Errors: ``ErrorCode/unavailable`` where apt does not know it or cannot reach its mirror.
-    static func download(into folder: String) async throws -> String {
-        do { return try await fetch(into: folder) } catch let error as CoveyError where error.code == .failure {
-            // Lists that are missing or older than the mirror are the usual cause.
-            do {
-                try await Tool.aptGet.run(["update"] + sandbox, limit: .seconds(180))
-                return try await fetch(into: folder)
-            } catch let error as CoveyError where error.code == .failure || error.code == .deadline {
-                throw CoveyError(
-                    .unavailable, "Debian's cloud kernel cannot be fetched by apt",
-                    remedy: "run: apt-get update, and look at its errors; or import a linux-image .deb file",
-                    cause: ToolMessage(description: error.description))
-            }
-        }
+    static func download(into folder: String, from archive: DebianArchive = .host) async throws -> String {
+        try await archive.fetching("Debian's cloud kernel") { try await fetch(into: folder, from: archive) }
     }
 
-    private static func fetch(into folder: String) async throws -> String {
-        let record = try await Tool.aptCache.run(["show", "--no-all-versions", meta], limit: .seconds(60)).text
+    private static func fetch(into folder: String, from archive: DebianArchive) async throws -> String {
+        let record = try await archive.records(of: [meta])
         guard let package = dependency(in: record) else {
             throw CoveyError(.failure, "\(meta) names no kernel package")
         }
-        try await Tool.aptGet.run(["download"] + sandbox + [package], in: folder, limit: .seconds(600))
+        try await archive.download([package], into: folder)
         let found = try await BlockingPool().run { _ in
             try listFolder(folder).first { $0.hasPrefix("\(package)_") && $0.hasSuffix(".deb") }
         }

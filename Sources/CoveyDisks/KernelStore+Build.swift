@@ -14,10 +14,14 @@ extension KernelStore {
         let file: String
         let subject: String
         var tree: String?
+        var archive = DebianArchive.host
         switch source {
         case .debian:
             progress("package", nil, nil, nil)
-            file = try await DebianKernelPackage.download(into: staging)
+            if try await !DebianArchive.isConfiguredOnHost(pool) {
+                archive = try await .isolated(in: "\(staging)/apt", mirror: mirror, pool: pool)
+            }
+            file = try await DebianKernelPackage.download(into: staging, from: archive)
             subject = file.split(separator: "/").last.map(String.init) ?? file
         case .file(let path, let modules):
             file = path
@@ -37,7 +41,8 @@ extension KernelStore {
         let programs = ShellPrograms(folder: "\(staging)/root")
         let isDebian = if case .debian = source { true } else { false }
         let isHosts = try await pool.run { try programs.takeFromHost($0) }
-        if !isHosts, isDebian { _ = try await programs.fetch(in: "\(staging)/packages", pool: pool) }
+        if !isHosts, isDebian { try await programs.fetch(from: archive, in: "\(staging)/packages", pool: pool) }
+        try await pool.run { _ in try removeTree("\(staging)/apt") }
         let size = try await pool.run { _ in try FileFacts(target).size }
         return try await derive(
             KernelManifest(

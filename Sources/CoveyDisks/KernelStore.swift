@@ -8,6 +8,7 @@ internal import Synchronization
 package struct KernelStore: KernelLibrary {
     let folder: ArtifactFolder<Kernel, KernelManifest>
     let agent: String
+    let mirror: String?
     let pool = BlockingPool("covey-kernels")
     private let turns = Turns<KernelID>()
     private let agentDigest = AgentDigest()
@@ -17,7 +18,9 @@ package struct KernelStore: KernelLibrary {
     /// - Parameters:
     ///   - root: The folder; it is made when the first kernel comes.
     ///   - agent: The static `covey-guest` that becomes `/init`.
-    package init(root: String, agent: String) {
+    ///   - mirror: The Debian mirror for hosts that are not Debian; nil is Debian's own.
+    package init(root: String, agent: String, mirror: String? = nil) {
+        self.mirror = mirror
         folder = ArtifactFolder(root: root, kind: "kernel")
         self.agent = agent
     }

@@ -14,12 +14,12 @@ struct ShellPrograms {
     private static let server = "sshd"
     private static let wrapper = "libnss_wrapper.so"
     private static let loader = "ld-linux-x86-64.so.2"
-    /// Since 9.8 the server is several programs that find each other by paths of their build.
-    private static let split = "sshd-session"
+    /// The binaries that sshd executes for a connection: the first since OpenSSH 9.8, the second since 10.0.
+    private static let stages = ["sshd-session", "sshd-auth"]
+    private static let guestDirectory = "/run/covey/tools/ssh"
     private static let hostFolders = [
         "/usr/sbin", "/lib/x86_64-linux-gnu", "/usr/lib/x86_64-linux-gnu", "/lib64", "/usr/lib64",
     ]
-    private static let sandbox = ["-q", "-o", "APT::Sandbox::User=root"]
     private static let mostPackages = 80
     private static let largestFile = 64 << 20
 
@@ -28,33 +28,38 @@ struct ShellPrograms {
     /// Takes them from the host where it has them. Returns whether it did. Blocks.
     @discardableResult
     func takeFromHost(_ cancellation: Cancellation) throws -> Bool {
-        guard fileExists("/usr/sbin/\(ShellPrograms.server)"), !fileExists("/usr/lib/openssh/\(ShellPrograms.split)")
-        else { return false }
+        guard fileExists("/usr/sbin/\(ShellPrograms.server)") else { return false }
         var files: [String: String] = [:]
         for folder in ShellPrograms.hostFolders.reversed() where fileExists(folder) {
             for name in try listFolder(folder) where name == ShellPrograms.server || name.contains(".so") {
                 files[name] = "\(folder)/\(name)"
             }
         }
+        for name in ShellPrograms.stages where fileExists("/usr/lib/openssh/\(name)") {
+            files[name] = "/usr/lib/openssh/\(name)"
+        }
         guard files[ShellPrograms.wrapper] != nil else { return false }
         return try collect(files, cancellation)
     }
 
-    /// Fetches them by apt, into a folder that is used up. Returns whether apt has them.
-    func fetch(in scratch: String, pool: BlockingPool) async throws -> Bool {
-        do {
-            let packages = try await closure()
-            try await pool.run { _ in try makeFolder(scratch, mode: 0o700) }
-            try await Tool.aptGet.run(
-                ["download"] + ShellPrograms.sandbox + packages, in: scratch, limit: .seconds(600))
-        } catch let error as CoveyError where error.code == .failure || error.code == .unavailable {
-            return false
+    /// Downloads them, using and then removing `scratch`.
+    ///
+    /// Errors: ``ErrorCode/unavailable`` if apt fails, ``ErrorCode/unsupported`` if the packages lack a file.
+    func fetch(from archive: DebianArchive, in scratch: String, pool: BlockingPool) async throws {
+        try await archive.fetching("the ssh server for VMs") {
+            try await pool.run { _ in
+                try removeTree(scratch)
+                try makeFolder(scratch, mode: 0o700)
+            }
+            try await archive.download(try await closure(archive), into: scratch)
         }
-        return try await pool.run { cancellation in
-            let files = try unpack(scratch, cancellation)
-            let isThere = try files[ShellPrograms.split] == nil && collect(files, cancellation)
+        try await pool.run { cancellation in
+            guard try collect(try unpack(scratch, cancellation), cancellation) else {
+                throw CoveyError(
+                    .unsupported, "openssh-server and its dependencies lack a file that sshd needs",
+                    remedy: "install openssh-server and libnss-wrapper on the host, or import a linux-image .deb file")
+            }
             try removeTree(scratch)
-            return isThere
         }
     }
 
@@ -67,14 +72,14 @@ struct ShellPrograms {
     }
 
     /// The packages and the libraries that they need, by their control records (deb-control(5)).
-    private func closure() async throws -> [String] {
+    private func closure(_ archive: DebianArchive) async throws -> [String] {
         var known = Set(ShellPrograms.packages)
         var fresh = ShellPrograms.packages
         while !fresh.isEmpty {
             guard known.count <= ShellPrograms.mostPackages else {
                 throw CoveyError(.failure, "openssh-server needs more packages than expected")
             }
-            let records = try await Tool.aptCache.run(["show", "--no-all-versions"] + fresh, limit: .seconds(60)).text
+            let records = try await archive.records(of: fresh)
             fresh = ShellPrograms.libraries(in: records).filter { known.insert($0).inserted }
         }
         return known.sorted()
@@ -113,7 +118,7 @@ struct ShellPrograms {
                 while let entry = try archive.next() {
                     let parts = entry.path.split(separator: "/").filter { $0 != "." }
                     guard let last = parts.last.map({ String($0) }), entry.kind == .file,
-                        parts.contains("sbin") && last == ShellPrograms.server || last == ShellPrograms.split
+                        parts.contains("sbin") && last == ShellPrograms.server || ShellPrograms.stages.contains(last)
                             || parts.contains("x86_64-linux-gnu") && last.contains(".so") && parts.count <= 4
                     else { continue }
                     let path = "\(flat)/\(last)"
@@ -130,7 +135,8 @@ struct ShellPrograms {
     /// Copies the server and all that it needs. Returns false where something is missing. Blocks.
     private func collect(_ files: [String: String], _ cancellation: Cancellation) throws -> Bool {
         try makeFolder(target, mode: 0o755)
-        var open = [ShellPrograms.server, ShellPrograms.wrapper, ShellPrograms.loader]
+        let stages = ShellPrograms.stages.filter { files[$0] != nil }
+        var open = stages + [ShellPrograms.server, ShellPrograms.wrapper, ShellPrograms.loader]
         var done: Set<String> = []
         while let name = open.popLast() {
             try cancellation.check()
@@ -149,7 +155,20 @@ struct ShellPrograms {
             try check("fchmod", name) { fchmod(output.raw, 0o755) }
             open += try ELFFile.open(source, subject: name).neededLibraries()
         }
+        for stage in stages { try writeLauncher(for: stage) }
         return true
+    }
+
+    /// sshd executes a stage by path, which would use the image's loader and libraries. The launcher uses ours.
+    private func writeLauncher(for stage: String) throws {
+        let directory = ShellPrograms.guestDirectory
+        let script = """
+            #!\(directory)/sh
+            exec \(directory)/\(ShellPrograms.loader) --library-path \(directory) \
+            --preload \(directory)/\(ShellPrograms.wrapper) \(directory)/\(stage) "$@"
+
+            """
+        try writeFileAtomically("\(target)/start-\(stage)", Array(script.utf8), mode: 0o755)
     }
 
     /// The file of a library's name: packages have the links, which are not unpacked, so `libz.so.1` may be there as

@@ -39,8 +39,14 @@ struct ShellServer {
         guard fileExists("\(tools)/sshd") else {
             throw CoveyError(
                 .unsupported, "the tools disk of the machine's kernel has no ssh server",
-                remedy: "import the kernel anew (covey kernel import debian), and make the machine anew with it",
+                remedy: "run covey kernel import debian --name NAME, and recreate the VM with --kernel NAME; a kernel "
+                    + "imported from a file gets a server only if the host has openssh-server and libnss-wrapper",
                 retryable: false)
+        }
+        guard stagePaths.isEmpty || fileExists("\(tools)/sh") else {
+            throw CoveyError(
+                .unsupported, "the tools disk of the VM's kernel has no shell to start the ssh server with",
+                remedy: "install busybox-static on the host, and import the kernel again", retryable: false)
         }
         let accounts = ShellAccounts.ofThisRoot(adding: ShellServer.ownUser, user: shell.access.user)
         try check(accounts)
@@ -111,11 +117,20 @@ struct ShellServer {
             "PasswordAuthentication no", "KbdInteractiveAuthentication no", "PrintMotd no", "PrintLastLog no",
             "AcceptEnv LANG LC_* COLORTERM", "Subsystem sftp internal-sftp", "ClientAliveInterval 0",
         ]
+        lines += stagePaths
         let given = sessionEnvironment
         if !given.isEmpty {
             lines.append("SetEnv " + given.map { "\"\($0.0)=\(ShellServer.quoted($0.1))\"" }.joined(separator: " "))
         }
         return lines.map { "\($0)\n" }.joined()
+    }
+
+    /// Points OpenSSH 9.8 and later at the launchers of its other binaries. Older servers refuse these keywords.
+    private var stagePaths: [String] {
+        [("SshdSessionPath", "sshd-session"), ("SshdAuthPath", "sshd-auth")].compactMap { keyword, name in
+            let launcher = "\(ShellServer.tools)/start-\(name)"
+            return fileExists(launcher) ? "\(keyword) \(launcher)" : nil
+        }
     }
 
     private var sessionEnvironment: [(String, String)] {
