@@ -86,7 +86,7 @@ package struct RegistryImages: LayeredImages {
         let bytes = try await pool.run { @Sendable () throws in try readFile(path, limit: Manifest.limit) }
         let document = try ConfigurationDocument.read(bytes, platform: platform, layers: manifest.layers.count)
         let programs = try document.programs()
-        try await unpack(manifest.layers, into: folder, progress, bring: bring)
+        try await unpack(manifest.layers, diffIDs: try document.rootfs.diffIDs(), into: folder, progress, bring: bring)
         let origin = ImageOrigin(
             reference: reference, manifestDigest: found.digest.description,
             configurationDigest: manifest.config.digest.description, layers: manifest.layers.map(\.model),
@@ -120,7 +120,7 @@ package struct RegistryImages: LayeredImages {
 
     /// Brings layers, three at a time, and unpacks each as soon as it and all below it are there.
     private func unpack(
-        _ layers: [Descriptor], into folder: String, _ progress: @escaping ProgressHandler,
+        _ layers: [Descriptor], diffIDs: [ContentDigest], into folder: String, _ progress: @escaping ProgressHandler,
         bring: @escaping @Sendable (Descriptor, @escaping BlobTransfer.Progress) async throws -> Void
     ) async throws {
         let (arrived, arrival) = AsyncStream.makeStream(of: Int.self)
@@ -151,7 +151,7 @@ package struct RegistryImages: LayeredImages {
                         there.insert(one)
                     }
                     let done = below
-                    try await unpacking.apply(blobs.path(layer.digest), layer.digest.name) { bytes in
+                    try await unpacking.apply(blobs.path(layer.digest), layer.digest.name, diffIDs[index]) { bytes in
                         progress("unpack", done + min(bytes, layer.size), total, "bytes")
                     }
                     below += layer.size
@@ -187,10 +187,10 @@ private final class UnpackingThread: Sendable {
         }
     }
 
-    func apply(_ path: String, _ name: String, progress: @escaping @Sendable (Int64) -> Void) async throws {
+    func apply(_ path: String, _ name: String, _ diffID: ContentDigest, progress: @escaping @Sendable (Int64) -> Void) async throws {
         try await pool.run { cancellation in
             try self.box.withLock { box in
-                try box.unpacker?.apply(path, name: name, cancellation, progress: progress)
+                try box.unpacker?.apply(path, name: name, diffID: diffID, cancellation, progress: progress)
             }
         }
     }

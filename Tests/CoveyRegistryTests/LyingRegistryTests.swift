@@ -20,14 +20,14 @@ struct FakeRegistry: Sendable {
 
     static func digest(_ bytes: [UInt8]) -> String { "sha256:" + hexadecimal(SHA256.hash(data: bytes)) }
 
-    init(layerSize: Int = 300_000, bend: @escaping Bending = { $1 }) throws {
+    init(layerSize: Int = 300_000, trailer: Int = 0, diffID: String? = nil, bend: @escaping Bending = { $1 }) throws {
         var tar = TarBytes()
         // Bytes that differ, so that a piece in a wrong place is seen.
         tar.add("file", (0..<layerSize).map { UInt8(truncatingIfNeeded: $0 &* 7 &+ $0 >> 9) })
-        let layer = tar.finished
+        let layer = tar.finished + [UInt8](repeating: 0, count: trailer)
         let layerDigest = FakeRegistry.digest(layer)
         let configuration = Array(
-            #"{"architecture":"amd64","os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":["\#(layerDigest)"]}}"#
+            #"{"architecture":"amd64","os":"linux","config":{},"rootfs":{"type":"layers","diff_ids":["\#(diffID ?? layerDigest)"]}}"#
                 .utf8)
         let manifest = Array(
             """
@@ -99,6 +99,21 @@ struct LyingRegistryTests {
         #expect(error?.code == .corrupt)
         #expect(error?.message.contains("digest") == true)
         #expect(partial.isEmpty)
+    }
+
+    @Test("a wrong or malformed diff_id is refused", arguments: [FakeRegistry.digest([1]), "sha256:abc", ""])
+    func wrongDiffID(_ diffID: String) async throws {
+        let registry = try FakeRegistry(diffID: diffID)
+        let error = await failure { _ = try await registry.pull() }
+        #expect(error?.code == .corrupt)
+        #expect(error?.message.contains("diff_id") == true)
+    }
+
+    @Test("the diff_id covers the padding after the last entry")
+    func paddedLayer() async throws {
+        let (puller, tree) = try await FakeRegistry(trailer: 1 << 20).pull()
+        #expect(try readFile("\(tree)/file").count == 300_000)
+        #expect(try puller.stored().partial.isEmpty)
     }
 
     @Test("another size than the manifest says is refused", arguments: [-1, 1, 100_000])

@@ -27,6 +27,15 @@ struct ConfigurationDocument: Codable, Hashable, Sendable {
             case type
             case layers = "diff_ids"
         }
+
+        /// The digests of the uncompressed layers. Errors: ``ErrorCode/corrupt``.
+        func diffIDs() throws(CoveyError) -> [ContentDigest] {
+            let digests = layers.compactMap { ContentDigest($0) }
+            guard digests.count == layers.count else {
+                throw ConfigurationDocument.corrupt("has a diff_id that is not a SHA-256 digest")
+            }
+            return digests
+        }
     }
 
     struct Step: Codable, Hashable, Sendable {

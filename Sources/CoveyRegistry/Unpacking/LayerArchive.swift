@@ -1,6 +1,7 @@
 internal import CArchive
 internal import CoveyModel
 internal import CoveySystem
+internal import Crypto
 internal import Glibc
 
 /// A layer's entries, read from its front: tar, plain or compressed by gzip or zstd. Belongs to one thread.
@@ -33,15 +34,19 @@ final class LayerArchive {
     private static let warning: Int32 = -20
     private static let block = 1 << 17
     private static let record = 512
+    private static let largestTrailer = 64 << 20
 
     private let archive: OpaquePointer
     private let stream: OpaquePointer
     private let name: String
     private var streamed = 0
+    private var hash: SHA256?
     private var padding: UnsafeMutableRawBufferPointer?
 
     /// Reads a file from its descriptor's position; the descriptor must outlive the archive.
-    init(descriptor: Int32, name: String) throws {
+    /// `hashes` enables ``finishDigest(_:)``.
+    init(descriptor: Int32, name: String, hashes: Bool = false) throws {
+        hash = hashes ? SHA256() : nil
         guard let stream = archive_read_new() else { throw CoveyError(.exhausted, "no memory to read \(name)") }
         guard let archive = archive_read_new() else {
             archive_read_free(stream)
@@ -95,6 +100,7 @@ final class LayerArchive {
         repeat { status = archive_read_data_block(stream, buffer, &size, &offset) } while status == 0 && size == 0
         if status == 0 || (status == LayerArchive.warning && size > 0) {
             streamed += size
+            hash?.update(bufferPointer: UnsafeRawBufferPointer(start: buffer.pointee, count: size))
             return size
         }
         guard status == LayerArchive.end else { return -1 }
@@ -104,6 +110,20 @@ final class LayerArchive {
         padding = zeros
         buffer.pointee = UnsafeRawPointer(zeros.baseAddress)
         return zeros.count
+    }
+
+    /// Reads what follows the last entry, and returns the digest of the uncompressed stream; nil without `hashes`.
+    ///
+    /// Errors: ``ErrorCode/corrupt``.
+    func finishDigest(_ cancellation: Cancellation) throws -> ContentDigest? {
+        let limit = streamed + LayerArchive.largestTrailer
+        var buffer: UnsafeRawPointer?
+        while padding == nil {
+            try cancellation.check()
+            guard read(&buffer) >= 0 else { throw corrupt("cannot be read to its end") }
+            guard streamed <= limit else { throw corrupt("has too much data after its last entry") }
+        }
+        return hash.flatMap { ContentDigest(hex: hexadecimal($0.finalize())) }
     }
 
     /// Bytes of the file that have been read.

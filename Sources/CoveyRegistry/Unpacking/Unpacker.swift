@@ -21,17 +21,18 @@ final class Unpacker {
         self.limits = limits
     }
 
-    /// Applies a layer's file. `progress` gets the bytes of it that are done.
+    /// Applies a layer's file. `progress` gets the bytes of it that are done. `diffID` is the digest that the
+    /// uncompressed layer must have; nil if none is known.
     ///
     /// Errors: ``ErrorCode/corrupt`` for what cannot be read or wants out of the tree, ``ErrorCode/exhausted`` for a
     /// limit or a full disk, ``ErrorCode/unsupported`` where the file system cannot keep what the layer has.
     func apply(
-        _ path: String, name: String, _ cancellation: Cancellation, progress: (Int64) -> Void = { _ in }
+        _ path: String, name: String, diffID: ContentDigest? = nil, _ cancellation: Cancellation, progress: (Int64) -> Void = { _ in }
     ) throws {
         let file = try openFile(path, [.readOnly, .noFollow])
         _ = posix_fadvise(file.raw, 0, 0, POSIX_FADV_SEQUENTIAL)
         do {
-            let archive = try LayerArchive(descriptor: file.raw, name: name)
+            let archive = try LayerArchive(descriptor: file.raw, name: name, hashes: diffID != nil)
             tree.beginLayer()
             var count = 0
             while let entry = try archive.next(attributeLimit: limits.attributes) {
@@ -41,6 +42,9 @@ final class Unpacker {
                 guard entries <= limits.entries else { throw limit("more than \(limits.entries) files", name) }
                 try apply(entry, archive, name, cancellation) { progress(archive.consumed) }
                 if count % Unpacker.stride == 0 { progress(archive.consumed) }
+            }
+            if let diffID, try archive.finishDigest(cancellation) != diffID {
+                throw corrupt(name, "does not match its diff_id \(diffID) in the image's configuration")
             }
             try tree.endLayer()
             progress(archive.consumed)
