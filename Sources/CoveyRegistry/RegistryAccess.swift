@@ -35,7 +35,7 @@ package struct RegistryAccess: Sendable {
         // A reference below it says whether it is a registry's host at all.
         let host = try ImageReference("\(registry)/x").registry
         let files = try await pool.run { @Sendable () throws in try settings.authorities(for: host) }
-        try await HTTPSession.with(limits: settings.transfer, trusting: files) { session in
+        try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) { session in
             let endpoint = try RegistryRepository.endpoint(
                 host, plainHTTP: plainHTTP, credentials: credentials, settings: settings, session: session)
             try await endpoint.check()

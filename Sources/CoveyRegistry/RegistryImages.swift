@@ -31,7 +31,7 @@ package struct RegistryImages: LayeredImages {
             )
         }
         progress("manifest", nil, nil, nil)
-        return try await HTTPSession.with(limits: settings.transfer, trusting: files) { session in
+        return try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) { session in
             let repository = try RegistryRepository(
                 reference, plainHTTP: pull.plainHTTP, credentials: access, settings: settings, session: session)
             let platform = Platform.of(settings.architecture)

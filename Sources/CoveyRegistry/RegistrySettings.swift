@@ -18,6 +18,8 @@ package struct RegistrySettings: Hashable, Sendable {
     package var limits: UnpackLimits
     /// How long is waited.
     package var transfer: TransferLimits
+    /// The proxies through which registries are reached.
+    package var proxies = ProxySettings.environment
 
     /// Settings; what is left out is empty.
     package init(

@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOSSL
+internal import Synchronization
 
 /// A request without a body, or with a small one.
 struct HTTPRequest: Sendable {
@@ -27,11 +28,15 @@ struct HTTPAnswer: Sendable {
 /// Connections to one or several servers, for the time of one task. ``shutdown()`` has to be called at the end.
 package final class HTTPSession: Sendable {
     let limits: TransferLimits
-    private let client: HTTPClient
+    private let proxies: ProxySettings
+    private let configuration: HTTPClient.Configuration
+    /// A client has one proxy, and a redirect may need another. The key nil connects directly; nil after shutdown.
+    private let clients = Mutex<[ProxyServer?: HTTPClient]?>([:])
 
     /// A session that trusts the system's roots and those in further PEM files.
     /// Errors: ``ErrorCode/invalid`` for a file that holds no certificate.
-    package init(limits: TransferLimits = TransferLimits(), trusting files: [String] = []) throws(CoveyError) {
+    package init(limits: TransferLimits = TransferLimits(), trusting files: [String] = [], proxies: ProxySettings = .environment) throws(CoveyError) {
+        self.proxies = proxies
         self.limits = limits
         var tls = TLSConfiguration.makeClientConfiguration()
         var roots: [NIOSSLCertificate] = []
@@ -48,15 +53,15 @@ package final class HTTPSession: Sendable {
             ignoreUncleanSSLShutdown: false)
         configuration.httpVersion = .http1Only
         configuration.connectionPool.retryConnectionEstablishment = false
-        client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+        self.configuration = configuration
     }
 
     /// Runs `body` with a session that ends with it.
     package static func with<T: Sendable>(
-        limits: TransferLimits = TransferLimits(), trusting files: [String] = [],
+        limits: TransferLimits = TransferLimits(), trusting files: [String] = [], proxies: ProxySettings = .environment,
         _ body: (HTTPSession) async throws -> T
     ) async throws -> T {
-        let session = try HTTPSession(limits: limits, trusting: files)
+        let session = try HTTPSession(limits: limits, trusting: files, proxies: proxies)
         do {
             let value = try await body(session)
             try await session.shutdown()
@@ -68,7 +73,22 @@ package final class HTTPSession: Sendable {
     }
 
     /// Ends all connections.
-    package func shutdown() async throws { try await client.shutdown() }
+    package func shutdown() async throws {
+        let open: [ProxyServer?: HTTPClient] = clients.withLock { $0.take() } ?? [:]
+        for client in open.values { try await client.shutdown() }
+    }
+
+    private func client(through proxy: ProxyServer?) throws -> HTTPClient {
+        try clients.withLock { clients in
+            guard let open = clients else { throw CancellationError() }
+            if let client = open[proxy] { return client }
+            var configuration = self.configuration
+            configuration.proxy = proxy?.configuration
+            let client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+            clients?[proxy] = client
+            return client
+        }
+    }
 
     /// Sends a request, follows redirects, and returns the head of the last answer.
     ///
@@ -89,12 +109,13 @@ package final class HTTPSession: Sendable {
                 head.headers.add(name: "Authorization", value: authorization)
             }
             if let body = request.body { head.body = .bytes(body) }
+            let proxy = try proxies.proxy(for: HTTPOrigin(url) ?? first)
             let answer: HTTPClientResponse
             do {
                 // The read timeout counts from each byte; this one is for a head that comes byte by byte.
-                answer = try await client.execute(head, deadline: .distantFuture)
+                answer = try await client(through: proxy).execute(head, deadline: .distantFuture)
             } catch {
-                throw TransferFailure.wrapping(error, at: url)
+                throw proxy?.failure(error, at: url) ?? TransferFailure.wrapping(error, at: url)
             }
             guard [301, 302, 303, 307, 308].contains(answer.status.code) else {
                 return HTTPAnswer(
