@@ -62,6 +62,11 @@ package struct HostExamination: Sendable {
                     found.append(Finding(FirecrackerFactsReader.readAlone().driverFacts))
                     found.append(Finding(HostCheck.read(binary: settings.cloudHypervisor).driverFacts))
                 }
+                if found.contains(where: { $0.check == "network.nftables" && $0.state == .pass }),
+                    let firewall = FirewallCheck.finding(stateDirectory: settings.paths.state)
+                {
+                    found.append(firewall)
+                }
                 return found
             }
         } catch { findings.append(Finding("host.examined", .failure, CoveyError.wrapping(error))) }

@@ -4,8 +4,11 @@ internal import Glibc
 
 extension Repair {
     /// Does it; blocks. Errors: what kept it from being done.
-    package func carryOut() throws {
+    ///
+    /// - Parameter allowVMTraffic: Adds the firewall exceptions for a state directory.
+    package func carryOut(allowVMTraffic: (String) throws -> Void) throws {
         switch kind {
+        case .allowVMTraffic: try allowVMTraffic(subject)
         case .loadModule: try loadModule()
         case .setMode:
             guard let mode = value.flatMap({ UInt32($0, radix: 8) }) else { throw unreadable }

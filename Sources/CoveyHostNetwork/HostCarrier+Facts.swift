@@ -18,7 +18,7 @@ extension HostCarrier {
             problems.append("nft is not installed: run apt-get install \(HostProgram.nft.package)")
         }
         let available = problems.isEmpty
-        if available { problems += try foreignObstacles() }
+        if available { problems += try hostFirewall.nativeProblems() }
         problems += remarks
         let own = Set(links.filter { names.isOurs($0) }.map(\.index))
         return NetworkHostFacts(
@@ -33,24 +33,6 @@ extension HostCarrier {
             route.block.length > 0 && route.table != HostRoute.localTable
                 && !route.block.isLinkLocalOrMulticast && !(route.link.map { own.contains($0) } ?? false)
         }.map(\.block).filter { seen.insert($0).inserted }
-    }
-
-    /// What of others drops our packets, which no rule of ours can let through.
-    private func foreignObstacles() throws -> [String] {
-        var chains = try firewall.foreignDrops()
-        let legacy = (try? readText("/proc/thread-self/net/ip_tables_names")) ?? ""
-        if legacy.split(separator: "\n").contains("filter"), HostProgram.legacyTables.path != nil {
-            let output = try HostProgram.legacyTables.run(["-S", "FORWARD"])
-            if String(decoding: output.text, as: UTF8.self).hasPrefix("-P FORWARD DROP") {
-                chains.append("iptables-legacy filter FORWARD")
-            }
-        }
-        let bridges = "\(names.bridgePrefix)+"
-        return chains.map { chain in
-            "another program's firewall (\(chain)) drops what it does not know of all that is forwarded, so machines do "
-                + "not reach out: let our bridges pass there, with docker by iptables -I DOCKER-USER -i \(bridges) "
-                + "-j ACCEPT and iptables -I DOCKER-USER -o \(bridges) -j ACCEPT"
-        }
     }
 }
 

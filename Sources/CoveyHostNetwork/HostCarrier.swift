@@ -27,12 +27,14 @@ final class HostCarrier: Sendable {
 
     let names: HostNames
     let firewall: Firewall
+    let hostFirewall: HostFirewall
     private let folder: String
     private let spare: Int
     private let beforeStep: BeforeStep
     // Held while the host is changed, by threads that may block.
     private let state = Mutex(State())
     private let noted = Mutex<[String]>([])
+    private let hostFirewallProblems = Mutex<[String]>([])
     // What the other calls need of it, without waiting for a change.
     private let sources = Mutex<[InterfaceKey: [IPAddress]]>([:])
 
@@ -43,6 +45,7 @@ final class HostCarrier: Sendable {
         self.folder = folder
         self.spare = spare
         firewall = Firewall(names, beforeStep: beforeStep)
+        hostFirewall = HostFirewall(instance: names.instance, directory: folder)
     }
 
     /// Makes the host carry a state.
@@ -86,8 +89,16 @@ final class HostCarrier: Sendable {
             }
             for link in plan.removals where !link.isTap { try links.remove(link) }
             attend(plan, &pass, &state)
+            reconcileHostFirewall()
             return Carried(problems: pass.problems, taps: taps)
         }
+    }
+
+    /// A failure here is reported on the node and does not keep VMs from starting.
+    private func reconcileHostFirewall() {
+        var problems: [String] = []
+        do { try hostFirewall.reconcile() } catch { problems = ["\(CoveyError.wrapping(error))"] }
+        hostFirewallProblems.withLock { [problems] in $0 = problems }
     }
 
     /// What one pass has come to.
@@ -154,7 +165,7 @@ final class HostCarrier: Sendable {
     }
 
     /// What was seen that somebody should know of.
-    var remarks: [String] { noted.withLock { $0 } }
+    var remarks: [String] { noted.withLock { $0 } + hostFirewallProblems.withLock { $0 } }
 
     private func hold(_ pass: inout Pass, _ state: inout State, hasIPv6: Bool) -> [FirewallPlan.Port] {
         var led: [FirewallPlan.Port] = []
@@ -320,7 +331,10 @@ extension HostCarrier {
             let all = try links.links().filter { names.isOurs($0) || names.isHalfMade(bridge: $0) }
             for link in all where link.isTap { try links.remove(link) }
             for link in all where !link.isTap { try links.remove(link) }
-            if HostProgram.nft.path != nil { try firewall.remove() }
+            if HostProgram.nft.path != nil {
+ try hostFirewall.revoke()
+ try firewall.remove()
+}
             state.holds.keep([])
             var settings = try settings(&state)
             try settings.restore()

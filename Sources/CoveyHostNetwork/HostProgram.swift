@@ -25,7 +25,6 @@ struct HostProgram: Sendable {
     private static let largest = 256 << 20
 
     static let nft = HostProgram(name: "nft", package: "nftables")
-    static let legacyTables = HostProgram(name: "iptables-legacy", package: "iptables")
 
     /// Its path. Nil where it is not installed.
     var path: String? { HostProgram.folders.map { "\($0)/\(name)" }.first { access($0, X_OK) == 0 } }

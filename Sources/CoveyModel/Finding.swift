@@ -53,6 +53,8 @@ package struct Repair: Hashable, Codable, Sendable {
         case setMode
         /// A setting of the kernel's below `/proc/sys` is given a value.
         case setKernelSetting
+        /// The host's iptables rules get exceptions for VM traffic.
+        case allowVMTraffic
     }
 
     /// What is done.
@@ -75,11 +77,17 @@ package struct Repair: Hashable, Codable, Sendable {
         Repair(kind: .setKernelSetting, subject: name, value: value)
     }
 
+    /// Adds firewall exceptions for the instance whose state is in a directory.
+    package static func allowVMTraffic(stateDirectory: String) -> Repair {
+        Repair(kind: .allowVMTraffic, subject: stateDirectory)
+    }
+
     /// What was done, for people.
     package var done: String {
         switch kind {
         case .loadModule: "loaded the kernel module \(subject)"
         case .setMode: "gave \(subject) the mode \(value ?? "-")"
+        case .allowVMTraffic: "added iptables rules for VM traffic and DNS (covey system uninstall removes them)"
         case .setKernelSetting: "set \(subject) to \(value ?? "-")"
         }
     }

@@ -280,11 +280,11 @@ private struct Case: CustomTestStringConvertible, Sendable {
     @Test func `a repair gives permissions back, and follows no link`() throws {
         let host = try PaperHost()
         try host.mode("/srv/state", 0o777)
-        try Repair.setMode("\(host.place)/srv/state", 0o700).carryOut()
+        try Repair.setMode("\(host.place)/srv/state", 0o700).carryOut { _ in }
         #expect(try NodeFacts("\(host.place)/srv/state").mode == 0o700)
         try host.mode("/srv/vms", 0o755)
         try check("symlink", "link") { symlink("\(host.place)/srv/vms", "\(host.place)/srv/link") }
-        #expect(throws: (any Error).self) { try Repair.setMode("\(host.place)/srv/link", 0o700).carryOut() }
+        #expect(throws: (any Error).self) { try Repair.setMode("\(host.place)/srv/link", 0o700).carryOut { _ in } }
         #expect(try NodeFacts("\(host.place)/srv/vms").mode == 0o755)
     }
 }

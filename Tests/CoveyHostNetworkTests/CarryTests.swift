@@ -272,8 +272,11 @@ import Testing
             #expect(Set(facts.routed.map(\.description)) == ["192.0.2.0/24", "2001:db8::/64"])
             _ = try await host.output(
                 "nft", ["-f", "-"],
-                input: "table ip filter {\nchain FORWARD { type filter hook forward priority 0; policy drop;\n}\n}\n")
-            #expect(await host.network.facts().problems.contains { $0.contains("ip filter FORWARD") })
+                input: "table inet filter {\nchain FORWARD { type filter hook forward priority 0; policy drop;\n}\n}\n")
+            #expect(await host.network.facts().problems.contains { $0.contains("inet filter FORWARD") })
+            _ = try await host.output(
+                "nft", ["add rule inet filter FORWARD iifname \"\(host.names.bridgePrefix)*\" accept"])
+            #expect(await host.network.facts().problems.isEmpty)
         }
     }
 }

@@ -98,14 +98,8 @@ final class Firewall: Sendable {
         }
     }
 
-    /// Foreign chains that drop what they do not know of all that is forwarded.
-    func foreignDrops() throws -> [String] {
-        let output = try HostProgram.nft.run(["-j", "list", "chains"])
-        guard output.isSuccess else { throw Firewall.refused(output.errors) }
-        return try FirewallContents.foreignDrops(json: output.text, own: names.table)
-    }
-
-    private static func refused(_ errors: String) -> CoveyError {
+    /// The error for a failed `nft`.
+    static func refused(_ errors: String) -> CoveyError {
         let line = errors.split(separator: "\n").first.map(String.init) ?? "no message"
         return CoveyError(
             .unsupported, "nft refused the firewall: \(line)",

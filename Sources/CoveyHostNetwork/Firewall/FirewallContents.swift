@@ -74,13 +74,22 @@ struct FirewallContents: Hashable, Sendable {
         tables[family] = table
     }
 
-    /// Of a listing of all chains: foreign ones that forward nothing by themselves.
-    static func foreignDrops(json: [UInt8], own: String) throws -> [String] {
+    /// A chain that is attached to a netfilter hook.
+    struct BaseChain: Sendable {
+        var family: String
+        var table: String
+        var name: String
+        var hook: String
+        var policy: String?
+    }
+
+    /// The input and forward chains for IP packets in a listing of all chains.
+    static func filterChains(json: [UInt8]) throws -> [BaseChain] {
         try JSONDecoder().decode(Listing.self, from: Data(json)).nftables.compactMap { item in
-            guard let chain = item.chain, chain.hook == "forward", chain.policy == "drop", chain.table != own else {
-                return nil
-            }
-            return "\(chain.family ?? "") \(chain.table ?? "") \(chain.name)"
+            guard let chain = item.chain, let family = chain.family, let table = chain.table, let hook = chain.hook,
+                ["ip", "ip6", "inet"].contains(family), ["input", "forward"].contains(hook)
+            else { return nil }
+            return BaseChain(family: family, table: table, name: chain.name, hook: hook, policy: chain.policy)
         }
     }
 }
