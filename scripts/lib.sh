@@ -1,10 +1,12 @@
 # What quickstart and test share. Sourced, not run.
 
 build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils)
-run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libarchive13 libsqlite3-0 nftables)
+run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libsqlite3-0 nftables
+    debian-archive-keyring ca-certificates)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl rsync attr libcap2-bin curl
-    etcd-server etcd-client musl musl-tools iproute2 openssh-client)
+    etcd-server etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv)
+proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }
 
@@ -15,6 +17,32 @@ fail() {
     exit 1
 }
 
+# Refuses hosts that Covey cannot run on, and adds the packages that depend on the release.
+#
+#   need_supported_host OS_RELEASE_FILE
+need_supported_host() {
+    local id version name oldest=0 hint="use Debian 12 or 13, or Ubuntu 24.04 (untested); see docs/HOSTS.md"
+    [ "$(uname -m)" = x86_64 ] || fail "this host is $(uname -m)" "Covey runs on x86_64"
+    [ -r "$1" ] && command -v apt-get >/dev/null || fail "this host is not based on Debian" "$hint"
+    IFS='|' read -r id version name < <(. "$1" && echo "${ID:-}|${VERSION_ID:-}|${PRETTY_NAME:-this host}")
+    case $id in debian) oldest=12 ;; ubuntu) oldest=24.04 ;; esac
+    # Derivatives number their releases differently, so e2fsprogs stands in for their age.
+    if dpkg --compare-versions "$version" lt-nl $oldest 2>/dev/null ||
+        dpkg --compare-versions "$(dpkg-query -W -f='${Version}' e2fsprogs 2>/dev/null)" lt-nl 1.47; then
+        fail "$name is too old: Covey needs QEMU 7.2 and e2fsprogs 1.47" "$hint"
+    fi
+    case $id-$version in
+    debian-12) ;; # virtiofsd is part of qemu-system-common.
+    debian-13) run_packages+=(virtiofsd) ;;
+    *)
+        echo "warning: Covey is untested on $name" >&2
+        if [ "$id" = ubuntu ] || apt-cache show virtiofsd 2>/dev/null | grep '^Package:' >/dev/null; then
+            run_packages+=(virtiofsd)
+        fi
+        ;;
+    esac
+}
+
 # Goes on as root, through sudo where it has to; from the clone's folder. sudo may have a PATH of its own.
 need_root() {
     [ "$(id -u)" = 0 ] && return
@@ -23,7 +51,12 @@ need_root() {
     for name in COVEY_HOST COVEY_ROOT COVEY_BUILD SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
         if [ -n "${!name:-}" ]; then kept+=("$name=${!name}"); fi
     done
-    exec sudo env "${kept[@]}" "$PWD/$(basename "$0")" "$@"
+    # A proxy URL may hold a password, so it stays out of the arguments, which sudo logs.
+    local options=()
+    for name in "${proxy_variables[@]}"; do
+        if [ -n "${!name:-}" ]; then options=(--preserve-env --set-home); fi
+    done
+    exec sudo "${options[@]}" env "${kept[@]}" "$PWD/$(basename "$0")" "$@"
 }
 
 need_swift() {

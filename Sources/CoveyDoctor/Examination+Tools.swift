@@ -22,9 +22,9 @@ extension Examination {
         var needs = [
             ToolNeed(
                 name: "qemu-img", package: "qemu-utils", purpose: "images of qcow2 files", versionFlag: "--version"),
-            // The first with -d.
+            // The first with assume_storage_prezeroed.
             ToolNeed(
-                name: "mke2fs", package: "e2fsprogs", purpose: "images and volumes", versionFlag: "-V", oldest: [1, 43]),
+                name: "mke2fs", package: "e2fsprogs", purpose: "images and volumes", versionFlag: "-V", oldest: [1, 47]),
             ToolNeed(name: "e2fsck", package: "e2fsprogs", purpose: "images of files"),
             ToolNeed(name: "debugfs", package: "e2fsprogs", purpose: "images"),
             ToolNeed(name: "depmod", package: "kmod", purpose: "kernel import"),

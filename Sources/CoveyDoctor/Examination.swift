@@ -19,7 +19,7 @@ package struct Examination: Sendable {
     package func findings() -> [Finding] {
         [
             architecture, kernel, memory, controlGroups, descriptors, user,
-        ] + tools + programs + network + permissions + places
+        ] + distribution + tools + programs + network + permissions + places
     }
 
     /// What a start needs of its host and would miss late: room for a disk, files that can be read, taps.

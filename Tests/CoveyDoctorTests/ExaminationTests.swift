@@ -170,7 +170,7 @@ private struct Case: CustomTestStringConvertible, Sendable {
             Case("disk.state", .warning, "mount proc") { try $0.remove("/proc/self/mountinfo") },
             Case("tool.nft", .failure, "0.9.1 or later") { try $0.install("nft", saying: "nftables v0.8.8 (Old)") },
             Case("tool.etcd", .failure, "3.4 or later") { try $0.install("etcd", saying: "etcd Version: 3.3.25") },
-            Case("tool.mke2fs", .failure, "1.43 or later") { try $0.install("mke2fs", saying: "mke2fs 1.42.13") },
+            Case("tool.mke2fs", .failure, "1.47 or later") { try $0.install("mke2fs", saying: "mke2fs 1.46.5") },
             Case("tool.qemu-img", .failure, "--reinstall qemu-utils") {
                 try $0.install("qemu-img", saying: "cannot open shared object file", code: 127)
             },
@@ -226,6 +226,18 @@ private struct Case: CustomTestStringConvertible, Sendable {
         let told = Set(try PaperHost().findings.map { $0.check })
         let broken = Set(Case.all.map { $0.check })
         #expect(told.subtracting(broken) == [], "these are never seen to fail")
+    }
+
+    @Test(arguments: [
+        ("debian", "11", "OS is too old"), ("ubuntu", "22.04", "OS is too old"), ("debian", "12", "OS"),
+        ("debian", "13", "OS"), ("debian", "", "OS (untested"), ("ubuntu", "24.04", "OS (untested"),
+    ])
+    func `a distribution is supported, untested or too old`(id: String, version: String, message: String) throws {
+        let host = try PaperHost()
+        try host.write("/etc/os-release", "PRETTY_NAME=\"OS\"\nVERSION_ID=\"\(version)\"\nID=\(id)\n")
+        let finding = try #require(host.findings.first { $0.check == "host.distribution" })
+        #expect(String(finding.message.prefix { $0 != ";" }) == message)
+        #expect((finding.state == .failure) == message.hasSuffix("too old"))
     }
 
     @Test func `what is not configured is not asked for`() throws {
