@@ -37,13 +37,16 @@ final class TestHost: Sendable {
 
     /// A host that runs nothing.
     ///
-    /// - Parameter programs: The programs' folder; nil is what is under test.
+    /// - Parameters:
+    ///   - programs: The programs' folder; nil is what is under test.
+    ///   - wrapper: A command that executes the daemon.
     init(
-        configuration: String = "", in network: TestNetwork? = nil, store: Store = .ofRun, programs: String? = nil
+        configuration: String = "", in network: TestNetwork? = nil, store: Store = .ofRun, programs: String? = nil,
+        wrapper: [String] = []
     ) async throws {
         let shared = try await Programs.shared()
         self.programs = programs.map { Programs(folder: $0, kernelPackage: shared.kernelPackage) } ?? shared
-        enter = network?.enterHost ?? []
+        enter = (network?.enterHost ?? []) + wrapper
         folder = "/tmp/cvy-m-\(UInt32.random(in: .min ... .max))"
         try makeFolder(folder, mode: 0o755)
         try makeFolder("\(folder)/r", mode: 0o755)
