@@ -94,6 +94,15 @@ need_packages() {
     rm -f "$log"
 }
 
+# Installs ruff, which Debian 12 does not package, into .build/linters.
+need_ruff() {
+    local version=0.17.5
+    [ "$(.build/linters/bin/ruff --version 2>/dev/null)" = "ruff $version" ] && return
+    say "install ruff $version"
+    python3 -m venv .build/linters && .build/linters/bin/pip install -q --disable-pip-version-check "ruff==$version" ||
+        fail "ruff could not be installed" "check that pip can reach its package index"
+}
+
 # A build's output without its thousand lines of progress: errors, and how it ended.
 build_log() { grep -vE 'in statically linked applications requires|is dangerous, better use|^Another instance of SwiftPM|^\[[0-9]+/[0-9]+\]|which are unhandled; explicitly declare|^    /.*/checkouts/|^(Fetching|Fetched|Computing|Computed|Creating|Working|Resolved)' || true; }
 

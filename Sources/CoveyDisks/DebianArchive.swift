@@ -16,7 +16,8 @@ struct DebianArchive: Sendable {
     /// Whether the host's apt serves Debian's archive, and so trusts its keys.
     static func isConfiguredOnHost(_ pool: BlockingPool) async throws -> Bool {
         let isDebian = try await pool.run { _ in
-            try fileExists("/etc/os-release") && readText("/etc/os-release").split(separator: "\n").contains("ID=debian")
+            try fileExists("/etc/os-release")
+                && readText("/etc/os-release").split(separator: "\n").contains("ID=debian")
         }
         if isDebian { return true }
         return try await !DebianMirrors.host().repositories.isEmpty

@@ -65,7 +65,9 @@ struct Tool: Sendable {
         for name in Tool.inherited {
             for spelling in [name, name.uppercased()] {
                 // apt reads only the lower-case names.
-                guard let value = getenv(spelling) ?? getenv(name.uppercased()), let key = Environment.Key(rawValue: spelling) else { continue }
+                guard let value = getenv(spelling) ?? getenv(name.uppercased()),
+                    let key = Environment.Key(rawValue: spelling)
+                else { continue }
                 variables[key] = String(cString: value)
             }
         }

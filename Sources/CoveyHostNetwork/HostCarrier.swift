@@ -332,9 +332,9 @@ extension HostCarrier {
             for link in all where link.isTap { try links.remove(link) }
             for link in all where !link.isTap { try links.remove(link) }
             if HostProgram.nft.path != nil {
- try hostFirewall.revoke()
- try firewall.remove()
-}
+                try hostFirewall.revoke()
+                try firewall.remove()
+            }
             state.holds.keep([])
             var settings = try settings(&state)
             try settings.restore()

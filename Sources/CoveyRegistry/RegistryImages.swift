@@ -31,7 +31,8 @@ package struct RegistryImages: LayeredImages {
             )
         }
         progress("manifest", nil, nil, nil)
-        return try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) { session in
+        return try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) {
+            session in
             let repository = try RegistryRepository(
                 reference, plainHTTP: pull.plainHTTP, credentials: access, settings: settings, session: session)
             let platform = Platform.of(settings.architecture)
@@ -187,7 +188,9 @@ private final class UnpackingThread: Sendable {
         }
     }
 
-    func apply(_ path: String, _ name: String, _ diffID: ContentDigest, progress: @escaping @Sendable (Int64) -> Void) async throws {
+    func apply(_ path: String, _ name: String, _ diffID: ContentDigest, progress: @escaping @Sendable (Int64) -> Void)
+        async throws
+    {
         try await pool.run { cancellation in
             try self.box.withLock { box in
                 try box.unpacker?.apply(path, name: name, diffID: diffID, cancellation, progress: progress)

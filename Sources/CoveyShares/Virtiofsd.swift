@@ -74,10 +74,12 @@ package struct Virtiofsd: FolderServer {
     /// How the process is started. What it keeps of each file that the guest knows takes memory and a descriptor: these stay
     /// at the supervisor's own bound. Guest memory that it is the first to write to counts as its own.
     static func request(
-        _ plan: SharePlan, program: String, _ flavor: VirtiofsdFlavor, _ served: ServedFolder, _ listener: SharedDescriptor
+        _ plan: SharePlan, program: String, _ flavor: VirtiofsdFlavor, _ served: ServedFolder,
+        _ listener: SharedDescriptor
     ) -> SpawnRequest {
         var request = SpawnRequest(
-            name: plan.processName, arguments: [program, "--fd=\(socket)"] + flavor.options, user: plan.folder.uid, groups: plan.folder.groups,
+            name: plan.processName, arguments: [program, "--fd=\(socket)"] + flavor.options, user: plan.folder.uid,
+            groups: plan.folder.groups,
             descriptors: [PassedDescriptor(listener, as: socket)], errorLog: plan.errorLog,
             limits: ResourceLimits(memory: ByteCount(plan.memory.bytes + ByteCount.mebibytes(512).bytes), tasks: 64))
         request.serving = served

@@ -29,7 +29,9 @@ enum OfflineProgram {
         },
         uninstall: { try await HostChanges(state: $0.state, machines: $0.machines, run: $0.run).takeBack() },
         examine: { await examine($0) },
-        repair: { repair in try await BlockingPool("covey-doctor").run { try repair.carryOut(allowVMTraffic: FirewallCheck.repair) } })
+        repair: { repair in
+            try await BlockingPool("covey-doctor").run { try repair.carryOut(allowVMTraffic: FirewallCheck.repair) }
+        })
 
     /// What the configuration says is looked for, and the host's own defaults where it cannot be read.
     private static func examine(_ question: HostQuestion) async -> [Finding] {

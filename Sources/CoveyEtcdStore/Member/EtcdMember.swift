@@ -227,7 +227,8 @@ package final class EtcdMember: Sendable {
         let version = try await pool.run { @Sendable [program] () throws in try EtcdVersion(ofBinary: program) }
         let request = SpawnRequest(
             name: Self.process,
-            arguments: MemberFolder.arguments(record, program: program, version: version, quota: times.quota, alone: alone),
+            arguments: MemberFolder.arguments(
+                record, program: program, version: version, quota: times.quota, alone: alone),
             environment: ["PATH": "/usr/bin:/bin"], workingDirectory: folder.path,
             user: folder.user,
             console: ConsoleLog(number: 2, path: "\(folder.path)/etcd.log", limit: .mebibytes(4)),

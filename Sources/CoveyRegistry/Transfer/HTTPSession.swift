@@ -35,7 +35,9 @@ package final class HTTPSession: Sendable {
 
     /// A session that trusts the system's roots and those in further PEM files.
     /// Errors: ``ErrorCode/invalid`` for a file that holds no certificate.
-    package init(limits: TransferLimits = TransferLimits(), trusting files: [String] = [], proxies: ProxySettings = .environment) throws(CoveyError) {
+    package init(
+        limits: TransferLimits = TransferLimits(), trusting files: [String] = [], proxies: ProxySettings = .environment
+    ) throws(CoveyError) {
         self.proxies = proxies
         self.limits = limits
         var tls = TLSConfiguration.makeClientConfiguration()

@@ -46,6 +46,7 @@ struct ProxyServer: Hashable, Sendable, CustomStringConvertible {
         return TransferFailure(
             description: isRefused
                 ? "proxy \(self) did not open a tunnel to \(url.text)" : "\(failure) (through proxy \(self))",
-            isTransient: true, remedy: "check the daemon's \(variable), or add \(url.host() ?? "the server") to NO_PROXY")
+            isTransient: true,
+            remedy: "check the daemon's \(variable), or add \(url.host() ?? "the server") to NO_PROXY")
     }
 }

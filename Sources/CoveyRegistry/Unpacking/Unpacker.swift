@@ -27,7 +27,8 @@ final class Unpacker {
     /// Errors: ``ErrorCode/corrupt`` for what cannot be read or wants out of the tree, ``ErrorCode/exhausted`` for a
     /// limit or a full disk, ``ErrorCode/unsupported`` where the file system cannot keep what the layer has.
     func apply(
-        _ path: String, name: String, diffID: ContentDigest? = nil, _ cancellation: Cancellation, progress: (Int64) -> Void = { _ in }
+        _ path: String, name: String, diffID: ContentDigest? = nil, _ cancellation: Cancellation,
+        progress: (Int64) -> Void = { _ in }
     ) throws {
         let file = try openFile(path, [.readOnly, .noFollow])
         _ = posix_fadvise(file.raw, 0, 0, POSIX_FADV_SEQUENTIAL)
