@@ -18,7 +18,7 @@ struct KernelStoreTests {
             let id: KernelID = newID()
             let kernel = try await store.importKernel(id, from: .debian) { _, _, _, _ in }
             #expect(kernel.release.hasSuffix("-cloud-amd64"))
-            #expect(kernel.payload == "lz4")
+            #expect(kernel.payload == (kernel.release.hasPrefix("6.1.") ? "lz4" : "zstd"))
             #expect(kernel.modules > 500)
             #expect(kernel.digest == (try Digest.file(kernel.elf, Cancellation())))
             try ELFFile.open(kernel.elf, subject: "kernel").requirePVH()
@@ -50,10 +50,13 @@ struct KernelStoreTests {
         let list = String(decoding: found["covey/modules"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
         let names = list.map(ModuleTree.name(of:))
         func position(_ name: String) throws -> Int { try #require(names.firstIndex(of: name), "\(name) is missing") }
+        // Debian 13's kernel has the virtio core, console and PCI transport built in.
+        let isModular = kernel.release.hasPrefix("6.1.")
+        #expect(names.contains("virtio_mmio") && names.contains("virtio_blk"))
         for (earlier, later) in [
             ("virtio_ring", "virtio"), ("virtio", "virtio_mmio"), ("virtio", "virtio_blk"),
             ("virtio", "virtio_console"),
-        ] { #expect(try position(earlier) < position(later), "\(earlier) before \(later)") }
+        ] where isModular { #expect(try position(earlier) < position(later), "\(earlier) before \(later)") }
         #expect(!names.contains("ext4"), "ext4 is built in")
         #expect(!names.contains("virtio_net"), "the boot does not wait for what it does not need")
         let network = String(decoding: found["covey/network"] ?? [], as: UTF8.self).split(separator: "\n")
@@ -62,7 +65,7 @@ struct KernelStoreTests {
         #expect(networkNames.last == "virtio_net" && networkNames.contains("net_failover"))
         #expect(Set(names + networkNames).count == names.count + networkNames.count)
         let plug = String(decoding: found["covey/plug"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
-        #expect(plug.map(ModuleTree.name(of:)).last == "virtio_pci" && !names.contains("virtio_pci"))
+        #expect(plug.map(ModuleTree.name(of:)).last == (isModular ? "virtio_pci" : nil) && !names.contains("virtio_pci"))
         let vsock = String(decoding: found["covey/vsock"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
         #expect(vsock.map(ModuleTree.name(of:)).last == "vmw_vsock_virtio_transport")
         for path in list + network + plug + vsock {

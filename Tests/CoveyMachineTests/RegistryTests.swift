@@ -143,7 +143,7 @@ struct RegistryTests {
         try await registry.push(
             "minbase",
             """
-            mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Codename: bookworm' | head -n 1)
+            mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | head -n 1)
             unshare --mount --propagation private --pid --fork --kill-child --mount-proc \\
                 mmdebstrap --quiet --variant=minbase --mode=root bookworm b/rootfs "deb $mirror bookworm main"
             """, "--config.cmd /bin/bash", limit: .seconds(600))

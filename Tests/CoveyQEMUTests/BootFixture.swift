@@ -50,7 +50,7 @@ struct BootFixture: Sendable {
         busybox mount -t proc proc /proc
         busybox mount -t sysfs sys /sys
         busybox mount -t devtmpfs dev /dev 2>/dev/null
-        load() { for module; do busybox insmod /modules/$module.ko; done; }
+        load() { for module; do [ ! -e /modules/$module.ko ] || busybox insmod /modules/$module.ko; done; }
         echo "covey: up, $scenario"
         case "$scenario" in
         poweroff) busybox poweroff -f ;;
@@ -117,7 +117,7 @@ struct BootFixture: Sendable {
         cd "$1"
         exec >>log 2>&1 9>lock
         flock 9
-        for tool in busybox-static lz4 cpio; do
+        for tool in busybox-static lz4 zstd xz-utils cpio; do
             dpkg-query -W -f '${Status}' $tool | grep -q '^install ok' || missing="${missing-} $tool"
         done
         [ -z "${missing-}" ] || apt-get install -y --no-install-recommends $missing
@@ -130,14 +130,16 @@ struct BootFixture: Sendable {
             number() { od -An -tu$2 -j$1 -N$2 "$image" | tr -d ' '; }
             start=$(( ($(number 497 1) + 1) * 512 + $(number 584 4) ))
             length=$(( $(number 588 4) - 4 ))
-            tail -c +$((start + 1)) "$image" | head -c $length | lz4 -dc > vmlinux
+            grep -q ^CONFIG_KERNEL_ZSTD=y tree/boot/config-* && unpack=zstd || unpack=lz4
+            tail -c +$((start + 1)) "$image" | head -c $length | $unpack -dc > vmlinux
             chmod 644 vmlinux && cd .. && mv work/vmlinux .
         fi
         rm -rf root && mkdir -p root/bin root/modules
         cp /bin/busybox root/bin/ && cp init root/init
         for module in virtio_ring virtio virtio_mmio virtio_blk virtio_console virtio-rng button evdev \\
             failover net_failover virtio_net virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci; do
-            cp "$(find work/tree/lib -name $module.ko)" root/modules/
+            grep -q "/$module.ko" "$(find work/tree -name modules.builtin)" ||
+                xz -dcf "$(find work/tree -name "$module.ko*")" > root/modules/$module.ko
         done
         (cd root && find . | sort | cpio -o -H newc --quiet) > initramfs.new
         cmp -s initramfs.new initramfs || { chmod 644 initramfs.new && mv initramfs.new initramfs; }
