@@ -8,7 +8,7 @@ extension ByteCount: ExpressibleByArgument {
 }
 
 extension RestartPolicy: ExpressibleByArgument {
-    package init?(argument: String) { self.init(argument) }
+    package init?(argument: String) { self.init(input: argument) }
 
     package static var allValueStrings: [String] { ["never", "on-failure", "on-failure:N", "always"] }
 }
@@ -30,7 +30,7 @@ struct ReadyArgument: ExpressibleByArgument, Sendable {
 
     init?(argument: String) {
         probe = Probe(argument)
-        guard let check = probe == nil ? ReadyCheck(rawValue: argument) : .probe else { return nil }
+        guard let check = probe == nil ? ReadyCheck(rawValue: argument.lowercased()) : .probe else { return nil }
         guard (check == .probe) == (probe != nil) else { return nil }
         self.check = check
     }

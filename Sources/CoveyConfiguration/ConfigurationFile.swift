@@ -27,7 +27,8 @@ struct ConfigurationFile: Sendable {
             }
             return ConfigurationFile(path: path, values: [:])
         }
-        return try parse(String(decoding: bytes, as: UTF8.self), path: path)
+        let text = try InputText.decode(bytes, path: path, lossy: true)
+        return try InputText.parse(text, path: path) { try parse($0, path: path) }
     }
 
     /// Reads a text. Errors: ``ErrorCode/invalid`` with the line.
@@ -40,30 +41,55 @@ struct ConfigurationFile: Sendable {
                 .invalid, "\(path) is no YAML: \(error)", remedy: "see what may stand there: covey config show")
         }
         var values: [SettingKey: Value] = [:]
-        if let root, !(root.isEmptyDocument) { try walk(root, [], path, &values) }
+        if let root { try walk(root, [], path, &values) }
         return ConfigurationFile(path: path, values: values)
     }
 
     private static func walk(
         _ node: Yams.Node, _ parents: [String], _ path: String, _ values: inout [SettingKey: Value]
     ) throws {
+        if node.isNull { return }
         guard let mapping = node.mapping else {
             throw refusal(path, node, "\(parents.joined(separator: ".")) is no map of settings")
         }
         for (keyNode, value) in mapping {
             guard let name = keyNode.string else { throw refusal(path, keyNode, "a key is no text") }
+            if parents.isEmpty, name.hasPrefix("x-") { continue }
             let full = parents + [name]
             let joined = full.joined(separator: ".")
             if let key = SettingKey(rawValue: joined) {
-                guard let scalar = value.scalar else { throw refusal(path, value, "\(joined) is no single value") }
+                guard let text = text(of: value, for: key) else { throw refusal(path, value, "\(joined) is no single value") }
                 guard values[key] == nil else { throw refusal(path, keyNode, "\(joined) is given twice") }
-                values[key] = Value(text: value.isNull ? "" : scalar.string, line: keyNode.mark?.line ?? 0)
+                values[key] = Value(text: text, line: keyNode.mark?.line ?? 0)
             } else if SettingKey.allCases.contains(where: { $0.rawValue.hasPrefix(joined + ".") }) {
                 try walk(value, full, path, &values)
             } else {
-                throw refusal(path, keyNode, "unknown key \(joined)")
+                var error = refusal(path, keyNode, "unknown key \(joined)")
+                let known = SettingKey.allCases.map { $0.components.prefix(full.count).joined(separator: ".") }
+                if let meant = Spelling.closest(to: joined, in: known) { error.remedy = "did you mean \(meant)?" }
+                throw error
             }
         }
+    }
+
+    private static let lists: Set<SettingKey> = [
+        .catalogSources, .etcdJoin, .networkResolvers, .registryMirrors, .registryPlainHTTP,
+    ]
+
+    /// A value as one string. Settings with several entries also take a list, or a map for `NAME=VALUE` entries.
+    private static func text(of node: Yams.Node, for key: SettingKey) -> String? {
+        if let scalar = node.scalar { return node.isNull ? "" : InputText.trimmed(scalar.string) }
+        guard lists.contains(key) else { return nil }
+        var entries: [String] = []
+        for item in node.sequence ?? [] {
+            guard let text = item.scalar?.string else { return nil }
+            entries.append(text)
+        }
+        for (name, value) in node.mapping ?? [:] {
+            guard let name = name.scalar?.string, let value = value.scalar?.string else { return nil }
+            entries.append("\(name)=\(value)")
+        }
+        return entries.joined(separator: " ")
     }
 
     private static func refusal(_ path: String, _ node: Yams.Node, _ why: String) -> CoveyError {
@@ -75,10 +101,8 @@ struct ConfigurationFile: Sendable {
 }
 
 extension Yams.Node {
-    fileprivate var isNull: Bool {
+    var isNull: Bool {
         guard let scalar else { return false }
         return scalar.style == .plain && ["", "~", "null"].contains(scalar.string)
     }
-
-    fileprivate var isEmptyDocument: Bool { isNull }
 }

@@ -106,11 +106,15 @@ private struct SettingReader {
             })
         let defaults = Dictionary(
             uniqueKeysWithValues: SettingKey.allCases.map { ($0, SettingReader.standard($0, folders)) })
+        // An empty value is unset, except that an empty DNS address turns the listener off.
+        func set(_ values: [SettingKey: String]) -> [SettingKey: String] {
+            values.filter { !$0.value.isEmpty || $0.key == .networkNames || defaults[$0.key] == "" }
+        }
         reader = ConfigReader(
             providers: [
                 SettingReader.provider(SettingReader.flagSource, flags),
-                SettingReader.provider(SettingReader.environmentSource, variables),
-                SettingReader.provider(SettingReader.fileSource, file.values.mapValues(\.text)),
+                SettingReader.provider(SettingReader.environmentSource, set(variables)),
+                SettingReader.provider(SettingReader.fileSource, set(file.values.mapValues(\.text))),
                 SettingReader.provider(SettingReader.defaultSource, defaults),
             ], accessReporter: witness)
     }
@@ -165,14 +169,16 @@ private struct SettingReader {
     func size(_ key: SettingKey, _ range: ClosedRange<ByteCount>) throws -> ByteCount {
         let (value, source) = try raw(key)
         guard let size = ByteCount(value), range.contains(size) else {
-            throw refusal(key, value, source, "is no size from \(range.lowerBound) to \(range.upperBound)")
+            var error = refusal(key, value, source, "is no size from \(range.lowerBound) to \(range.upperBound)")
+            if let bytes = Int64(value), let hint = ByteCount(bytes).missingUnitHint { error.remedy = hint }
+            throw error
         }
         return size
     }
 
     func word<Word: RawRepresentable & CaseIterable>(_ key: SettingKey) throws -> Word where Word.RawValue == String {
         let (value, source) = try raw(key)
-        guard let word = Word(rawValue: value) else {
+        guard let word = Word(ignoringCase: value) else {
             throw refusal(
                 key, value, source, "is none of \(Word.allCases.map(\.rawValue).joined(separator: ", "))")
         }
@@ -229,8 +235,9 @@ private struct SettingReader {
     /// The address of a store; nil for the file.
     func store() throws -> String? {
         let (value, source) = try raw(.store)
-        if value == "sqlite" { return nil }
-        guard value == "etcd" || value.hasPrefix("etcd://") else { throw refusal(.store, value, source, "is neither") }
+        if value.lowercased() == "sqlite" { return nil }
+        if value.lowercased() == "etcd" { return "etcd" }
+        guard value.hasPrefix("etcd://") else { throw refusal(.store, value, source, "is neither") }
         return value
     }
 

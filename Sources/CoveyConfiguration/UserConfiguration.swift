@@ -42,7 +42,8 @@ package struct UserConfiguration: Hashable, Sendable {
             self.init()
             return
         }
-        try self.init(text: String(decoding: bytes, as: UTF8.self), path: path)
+        let text = try InputText.decode(bytes, path: path, lossy: true)
+        self = try InputText.parse(text, path: path) { try UserConfiguration(text: $0, path: path) }
     }
 
     /// Reads a text. Errors: ``ErrorCode/invalid`` with the line.
@@ -57,6 +58,7 @@ package struct UserConfiguration: Hashable, Sendable {
             guard key.string == "workspace" else { throw UserConfiguration.unknown(key, path) }
             for (key, value) in try UserConfiguration.entries(value, path, "workspace") {
                 switch key.string {
+                case "image" where value.isNull, "credentials" where value.isNull: break
                 case "image":
                     guard let image = value.scalar?.string, !image.isEmpty else {
                         throw UserConfiguration.refusal(value, path, "workspace.image is no name")
@@ -96,6 +98,7 @@ package struct UserConfiguration: Hashable, Sendable {
     private static func entries(
         _ node: Yams.Node, _ path: String, _ what: String
     ) throws -> [(key: Yams.Node, value: Yams.Node)] {
+        if node.isNull { return [] }
         guard let mapping = node.mapping else { throw refusal(node, path, "\(what) is no map of settings") }
         return mapping.map { (key: $0.key, value: $0.value) }
     }

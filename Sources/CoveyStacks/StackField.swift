@@ -27,8 +27,8 @@ package struct StackField: Sendable {
     package let isRequired: Bool
     /// Each text as it is always written; nil for what means nothing.
     let canonical: @Sendable (String) -> [String]?
-    /// Whether an empty text says something.
-    let takesEmpty: Bool
+    /// Whether it is a command: an argument may be empty, and a single string is split into words.
+    let isCommand: Bool
     /// What is to be written, for the remedy.
     package let example: String
     /// Whether what is there is what was declared, where a declaration may leave parts open.
@@ -36,7 +36,7 @@ package struct StackField: Sendable {
 
     init(
         _ name: String, _ form: Form, _ example: String, isFixed: Bool = false, isRequired: Bool = false,
-        takesEmpty: Bool = false, about: String,
+        isCommand: Bool = false, about: String,
         canonical: @escaping @Sendable (String) -> [String]? = { [$0] }
     ) {
         self.name = name
@@ -44,7 +44,7 @@ package struct StackField: Sendable {
         self.example = example
         self.isFixed = isFixed
         self.isRequired = isRequired
-        self.takesEmpty = takesEmpty
+        self.isCommand = isCommand
         self.about = about
         self.canonical = canonical
     }
@@ -110,7 +110,7 @@ extension StackField {
             ByteCount($0).map { [$0.description] }
         },
         StackField(
-            "command", .list, "nginx", isFixed: true, takesEmpty: true,
+            "command", .list, "nginx", isFixed: true, isCommand: true,
             about: "The program that is its purpose, and its arguments; the image's without it."),
         StackField(
             "shares", .list, "/srv/site:/var/www:ro", isFixed: true,
@@ -141,19 +141,19 @@ extension StackField {
         StackField("description", .text(), "the shop's database", about: "What it is, for people."),
         StackField(
             "restart", .text(), "on-failure:3", about: "What happens after a crash: never, on-failure[:N] or always."
-        ) { RestartPolicy($0).map { [$0.description] } },
+        ) { RestartPolicy(input: $0).map { [$0.description] } },
         StackField(
             "driver", .text(words: DriverName.allCases.map(\.rawValue)), "qemu", isFixed: true, about: "The VMM."
-        ) { DriverName(rawValue: $0).map { [$0.rawValue] } },
+        ) { DriverName(ignoringCase: $0).map { [$0.rawValue] } },
         StackField(
             "accel", .text(words: Accelerator.allCases.map(\.rawValue)), "auto", isFixed: true,
             about: "The accelerator."
-        ) { Accelerator(rawValue: $0).map { [$0.rawValue] } },
+        ) { Accelerator(ignoringCase: $0).map { [$0.rawValue] } },
         StackField(
             "ready", .text(), "http:80/", isFixed: true,
             about: "When it counts as ready: image, agent, booted, exec:COMMAND, tcp:PORT, http:PORT/PATH."
         ) { text in
-            if ["image", "agent", "booted"].contains(text) { return [text] }
+            if ["image", "agent", "booted"].contains(text.lowercased()) { return [text.lowercased()] }
             return Probe(text).map { [$0.action.description] }
         },
         StackField(

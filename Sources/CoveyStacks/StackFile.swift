@@ -9,7 +9,7 @@ package struct StackFile {
     ///
     /// - Parameter path: What errors call it.
     package static func read(_ text: String, path: String) throws(CoveyError) -> Stack {
-        try StackFile(path: path).stack(text)
+        try InputText.parse(text, path: path) { try StackFile(path: path).stack($0) }
     }
 
     private func stack(_ text: String) throws(CoveyError) -> Stack {
@@ -31,10 +31,10 @@ package struct StackFile {
                     resources.append(resource)
                     if kind == .machines { machines[resource.name] = Machine(name: key, fields: value) }
                 }
-            } else {
+            } else if !word.hasPrefix("x-") {
                 throw refusal(
                     key, "a stack has no \(word)",
-                    remedy: "it has stack, \(StackKind.allCases.map(\.rawValue).joined(separator: ", "))")
+                    remedy: StackHint.forKey(word, known: ["stack"] + StackKind.allCases.map(\.rawValue)))
             }
         }
         guard let name else {
@@ -94,13 +94,15 @@ package struct StackFile {
         }
         var fields: [String: StackValue] = [:]
         // A name with nothing behind it has what the daemon chooses.
-        for (key, value) in value.isNothing ? [] : try map(value, "\(singular) \(name)") {
+        for (key, value) in try map(value, "\(singular) \(name)") {
             let word = try string(key, "a key")
+            if word.hasPrefix("x-") { continue }
             guard let field = kind.field(word) else {
                 throw refusal(
                     key, "a \(singular) has no \(word)",
-                    remedy: "it has \(kind.fields.map(\.name).joined(separator: ", "))")
+                    remedy: StackHint.forKey(word, known: kind.fields.map(\.name)))
             }
+            if value.isNothing || value.scalar?.string == "" { continue }
             fields[word] = try self.value(value, field)
         }
         for field in kind.fields where field.isRequired && fields[field.name] == nil {
@@ -117,41 +119,83 @@ package struct StackFile {
         switch field.form {
         case .text(let words):
             let texts = try canonical(node, field)
-            guard texts.count == 1, words.isEmpty || words.contains(texts[0]) else { throw wrong(node, field) }
-            return .text(texts[0])
+            guard texts.count == 1, let text = words.isEmpty ? texts[0] : words.first(where: { $0 == texts[0].lowercased() })
+            else { throw wrong(node, field) }
+            return .text(text)
         case .number(let range):
-            guard let text = node.scalar?.string, let number = Int64(text), range.contains(number) else {
+            guard let text = node.scalar?.string, let number = Int64(InputText.trimmed(text)), range.contains(number) else {
                 throw wrong(node, field)
             }
             return .number(number)
         case .flag:
-            guard let flag = node.bool else { throw wrong(node, field) }
+            guard let text = node.scalar?.string, let flag = Yams.Node(InputText.trimmed(text)).bool else { throw wrong(node, field) }
             return .flag(flag)
         case .list: return .list(try list(node, field))
         case .set: return .list(try list(node, field).sorted())
-        case .map:
-            var pairs: [String: String] = [:]
-            for (key, value) in try map(node, field.name) {
-                let name = try string(key, "a key")
-                guard !name.isEmpty, !name.utf8.contains(UInt8(ascii: "=")) else {
-                    throw refusal(key, "\"\(name)\" is no key", remedy: "write \(field.name): {\(field.example)}")
-                }
-                pairs[name] = try string(value, name)
-            }
-            return .map(pairs)
+        case .map: return .map(try pairs(node, field))
         }
     }
 
+    /// A map, or a list of `KEY=VALUE`.
+    private func pairs(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String: String] {
+        var entries: [(place: Yams.Node, name: String, value: String)] = []
+        for item in node.sequence.map({ Array($0) }) ?? [node] {
+            if let text = item.scalar?.string {
+                guard let sign = text.firstIndex(of: "=") else {
+                    throw refusal(item, "this entry of \(field.name) has no value", remedy: "write KEY=VALUE or KEY: VALUE")
+                }
+                // Unquoted lines without dashes would be folded into the first value.
+                guard node.sequence != nil else {
+                    throw refusal(item, "\(field.name) must be a map or a list", remedy: "write each entry as - KEY=VALUE")
+                }
+                entries.append((item, String(text[..<sign]), String(text[sign...].dropFirst())))
+                continue
+            }
+            for (key, value) in try map(item, field.name) {
+                let name = try string(key, "a key")
+                entries.append((key, name, try string(value, name)))
+            }
+        }
+        var pairs: [String: String] = [:]
+        for (place, name, value) in entries {
+            guard !name.isEmpty, name == InputText.trimmed(name),
+                name.unicodeScalars.allSatisfy({ $0 != "=" && InputText.invisibleName($0) == nil })
+            else { throw refusal(place, "\"\(name)\" is no key", remedy: "write \(field.name): {\(field.example)}") }
+            pairs[name] = value
+        }
+        return pairs
+    }
+
+    /// A list, a single item, or a map of names without values.
     private func list(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String] {
-        guard let items = node.sequence else { throw wrong(node, field) }
+        if field.isCommand, node.sequence == nil {
+            guard let text = node.scalar?.string, let words = CommandWords.split(text) else {
+                throw refusal(
+                    node, "\(field.name) is not a plain command: it has shell syntax or an unclosed quote",
+                    remedy: "write a list, such as \(field.name): [sh, -c, \"COMMAND\"]")
+            }
+            return words
+        }
+        var items = node.sequence.map { Array($0) } ?? [node]
+        if node.mapping != nil {
+            let entries = try map(node, field.name)
+            guard entries.allSatisfy({ $0.value.isNothing || $0.value.mapping?.isEmpty == true }) else {
+                throw wrong(node, field)
+            }
+            items = entries.map { $0.key }
+        }
         var texts: [String] = []
         for item in items { texts += try canonical(item, field) }
         return texts
     }
 
     private func canonical(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String] {
-        guard let text = node.scalar?.string, !text.isEmpty || field.takesEmpty,
-            let texts = field.canonical(text)
+        guard let scalar = node.scalar else { throw wrong(node, field) }
+        let text = scalar.style == .plain ? InputText.trimmed(scalar.string) : scalar.string
+        if let hint = StackHint.forValue(text, of: field.name) {
+            throw refusal(node, "\"\(text)\" is not valid for \(field.name)", remedy: hint)
+        }
+        guard !text.isEmpty || field.isCommand, let texts = field.canonical(text) ?? field.canonical(text.lowercased())
         else { throw wrong(node, field) }
         return texts
     }
@@ -188,11 +232,30 @@ package struct StackFile {
 
     // MARK: nodes
 
+    /// A map's entries with merge keys (`<<`) resolved: its own keys win, then those of earlier merged maps.
     private func map(_ node: Yams.Node, _ what: String) throws(CoveyError) -> [(key: Yams.Node, value: Yams.Node)] {
-        guard let mapping = node.mapping else {
-            throw refusal(node, "\(what) is no map", remedy: "write KEY: VALUE lines, each two spaces further in")
+        if node.isNothing { return [] }
+        var entries: [(key: Yams.Node, value: Yams.Node)] = []
+        var keys: Set<String?> = []
+        // Each anchor is visited once, however often it is merged.
+        var visited: Set<[Int?]> = []
+        var pending = [node]
+        while let next = pending.popLast() {
+            guard let mapping = next.mapping else {
+                if !visited.isEmpty { throw refusal(next, "only maps can be merged", remedy: "write <<: *ANCHOR") }
+                throw refusal(next, "\(what) is no map", remedy: "write KEY: VALUE lines, each two spaces further in")
+            }
+            guard visited.insert([next.mark?.line, next.mark?.column]).inserted else { continue }
+            for (key, value) in mapping {
+                if key.scalar?.string == "<<", key.scalar?.style == .plain {
+                    let merged = value.sequence.map { Array($0) } ?? [value]
+                    pending.append(contentsOf: merged.reversed())
+                } else if keys.insert(key.scalar?.string).inserted {
+                    entries.append((key, value))
+                }
+            }
         }
-        return mapping.map { ($0.key, $0.value) }
+        return entries
     }
 
     private func string(_ node: Yams.Node, _ what: String) throws(CoveyError) -> String {

@@ -12,7 +12,7 @@ package enum StackSchema {
         ]
         for kind in StackKind.allCases {
             properties[kind.rawValue] = .object([
-                "type": .string("object"),
+                "type": types("object"),
                 "additionalProperties": resource(kind),
                 "description": .string("Each \(kind.singular) by its name."),
             ])
@@ -23,9 +23,16 @@ package enum StackSchema {
             "type": .string("object"),
             "required": .array([.string("stack")]),
             "properties": .object(properties),
+            "patternProperties": extensions,
             "additionalProperties": .bool(false),
         ])
     }
+
+    /// Keys that start with `x-` are ignored.
+    private static var extensions: JSONValue { .object(["^x-": .bool(true)]) }
+
+    /// An empty value is allowed too, and means unset.
+    private static func types(_ names: String...) -> JSONValue { .array((names + ["null"]).map { .string($0) }) }
 
     private static func resource(_ kind: StackKind) -> JSONValue {
         var properties: [String: JSONValue] = [:]
@@ -35,6 +42,7 @@ package enum StackSchema {
             // A name with nothing behind it has what the daemon chooses.
             "type": required.isEmpty ? .array([.string("object"), .string("null")]) : .string("object"),
             "properties": .object(properties),
+            "patternProperties": extensions,
             "additionalProperties": .bool(false),
         ]
         if !required.isEmpty { schema["required"] = .array(required) }
@@ -46,18 +54,18 @@ package enum StackSchema {
         switch field.form {
         case .text(let words):
             // `512` and `true` are texts where a text is meant.
-            schema["type"] = .array([.string("string"), .string("number")])
+            schema["type"] = types("string", "number")
             if !words.isEmpty { schema["enum"] = .array(words.map { .string($0) }) }
         case .number(let range):
-            schema["type"] = .string("integer")
+            schema["type"] = types("integer")
             schema["minimum"] = .integer(range.lowerBound)
             schema["maximum"] = .integer(range.upperBound)
-        case .flag: schema["type"] = .string("boolean")
+        case .flag: schema["type"] = types("boolean")
         case .list, .set:
-            schema["type"] = .string("array")
+            schema["type"] = types("array", "string", "object")
             schema["items"] = .object(["type": .string("string")])
         case .map:
-            schema["type"] = .string("object")
+            schema["type"] = types("object", "array")
             schema["additionalProperties"] = .object([
                 "type": .array([.string("string"), .string("number"), .string("boolean")])
             ])

@@ -13,19 +13,26 @@ package struct ByteCount: Hashable, Comparable, Sendable, CustomStringConvertibl
     /// So many GiB.
     package static func gibibytes(_ count: Int64) -> ByteCount { ByteCount(count << 30) }
 
-    /// Reads `1073741824`, `512M`, `4G`, `4GiB`, `4g`. Nil for anything else, negative or too large.
+    /// Parses `1073741824`, `512M`, `512Mi`, `1.5g`, `1 GB`, `4GiB`. Nil for anything else, negative or too large.
+    ///
+    /// A fraction is rounded up to the next smaller unit, so that `1.1G` is a whole number of MiB.
     package init?(_ text: String) {
-        var digits = text.prefix { $0.isASCII && $0.isNumber }
-        var unit = text.dropFirst(digits.count).uppercased()
-        if unit.hasSuffix("IB") { unit = String(unit.dropLast(2)) } else if unit.hasSuffix("B") { unit.removeLast() }
+        var rest = InputText.trimmed(text)[...]
+        guard let number = DecimalNumber(consuming: &rest) else { return nil }
+        var unit = rest.uppercased()
+        if unit.hasSuffix("B") { unit.removeLast() }
+        if unit.count == 2, unit.hasSuffix("I") { unit.removeLast() }
         let shifts: [String: Int64] = ["": 0, "K": 10, "M": 20, "G": 30, "T": 40]
-        digits = digits.drop { $0 == "0" }
-        guard text.first?.isNumber == true, let shift = shifts[unit], let number = Int64("0" + digits) else {
-            return nil
-        }
-        let (bytes, overflow) = number.multipliedReportingOverflow(by: 1 << shift)
-        guard !overflow else { return nil }
+        guard let shift = shifts[unit], shift > 0 || number.isWhole,
+            let bytes = number.scaled(by: 1 << shift, step: 1 << max(0, shift - 10))
+        else { return nil }
         self.bytes = bytes
+    }
+
+    /// The remedy for a memory or disk size so small that its unit was probably left out; nil for any other.
+    package var missingUnitHint: String? {
+        guard (1..<(1 << 19)).contains(bytes) else { return nil }
+        return "a size without a unit is in bytes: write \(bytes)M for MiB or \(bytes)G for GiB"
     }
 
     /// The shortest exact text: `512M`, `1536M`, `1000`.

@@ -1,21 +1,24 @@
 extension Duration {
-    /// Reads `90s`, `10m`, `1h30m`, `250ms`, `7d`. Nil for anything else, negative or too large.
+    /// Parses `90s`, `1h30m`, `1.5h`, `250ms`, `7d`, `5 min`. Nil for anything else, negative or too large.
     package init?(text: String) {
-        let units: [(String, Int64)] = [
-            ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000),
+        // "M" is left out: it could mean minutes or months.
+        let units: [(names: [String], milliseconds: Int64)] = [
+            (["ms"], 1), (["s", "S", "sec", "secs", "second", "seconds"], 1000),
+            (["m", "min", "mins", "minute", "minutes"], 60_000), (["h", "H", "hr", "hrs", "hour", "hours"], 3_600_000),
+            (["d", "D", "day", "days"], 86_400_000),
         ]
-        var rest = text[...]
+        var rest = InputText.trimmed(text)[...]
         var total: Int64 = 0
         guard !rest.isEmpty else { return nil }
         while !rest.isEmpty {
-            let digits = rest.prefix { $0.isASCII && $0.isNumber }
-            rest = rest.dropFirst(digits.count)
+            guard let number = DecimalNumber(consuming: &rest) else { return nil }
             let unit = String(rest.prefix { $0.isASCII && $0.isLetter })
-            rest = rest.dropFirst(unit.count)
-            guard let number = Int64(digits), let scale = units.first(where: { $0.0 == unit })?.1 else { return nil }
-            let (part, partOverflow) = number.multipliedReportingOverflow(by: scale)
+            rest = rest.dropFirst(unit.count).drop(while: \.isWhitespace)
+            guard let scale = units.first(where: { $0.names.contains(unit) })?.milliseconds,
+                let part = number.scaled(by: scale)
+            else { return nil }
             let (sum, overflow) = total.addingReportingOverflow(part)
-            guard !partOverflow && !overflow else { return nil }
+            guard !overflow else { return nil }
             total = sum
         }
         self = .milliseconds(total)

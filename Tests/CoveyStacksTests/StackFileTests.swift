@@ -57,7 +57,14 @@ private let shop = """
             ("stack: a\nimages:\n  x: { pull: a, build: debian }", "s.yaml:3:3", "one origin"),
             ("stack: a\nnetworks: [x]", "s.yaml:2:11", "no map"),
             ("stack: a\nnetworks:\n  X:", "s.yaml:3:3", "DNS label"),
-            ("stack: a\nmachines:\n\tweb: 1", "s.yaml:3:", "no YAML"),
+            ("stack: a\nmachines:\n\tweb: 1", "s.yaml:3:1", "a tab (U+0009)"),
+            ("stack: a\nmachines:\n  web:\n    image:\u{A0}x", "s.yaml:4:11", "no-break space"),
+            ("stack: a\nmachines:\n  web: { image: x, env: { A\u{200B}: b } }", "s.yaml:3:28", "zero-width"),
+            ("stack: a # a\u{A0}b\nmachines: [", "s.yaml:3:", "no YAML"),
+            ("stack: a\nmachines:\n  web: { image: x, memory: 512 }", "s.yaml:3:28", "not valid for memory"),
+            ("stack: a\nmachines:\n  web: { image: x, env: [A] }", "s.yaml:3:26", "has no value"),
+            ("stack: a\nmachines:\n  web: { image: x, command: a && b }", "s.yaml:3:29", "shell syntax"),
+            ("stack: a\nmachines:\n  web: { <<: x }", "s.yaml:3:14", "merged"),
             ("stack: a\nstack: b", "s.yaml:1:1", "twice"),
             ("networks: {}", "s.yaml:1:1", "no name"),
             ("", "s.yaml", "no stack"),
@@ -75,6 +82,22 @@ private let shop = """
         #expect(error.message.hasPrefix(place), "\(error.message)")
         #expect(error.message.contains(why), "\(error.message)")
         #expect(error.remedy?.isEmpty == false)
+    }
+
+    @Test(
+        "forms known from Compose mean the same as the plain ones",
+        arguments: [
+            ("<<: *big", "cpus: 4, memory: 1G"), ("cpus: 2, <<: *big", "cpus: 2, memory: 1G"),
+            ("<<: [*small, *big]", "cpus: 1, memory: 1G"), ("env: [A=1, B=c=d, C=]", "env: {A: 1, B: c=d, C: ''}"),
+            ("description: , env: , kernel: '', x-note: 1", ""), ("memory: 1.5 GB", "memory: 1536M"),
+            ("accel: TCG, healthAction: Restart, protected: 'True'", "accel: tcg, healthAction: restart, protected: true"),
+            ("restart: unless-stopped", "restart: always"), ("networks: {a: , b: {}}", "networks: [a, b]"),
+            ("ports: '80:80'", "ports: ['80:80']"), (#"command: sh -c 'a | b' "" c\ d"#, "command: [sh, -c, a | b, '', c d]"),
+        ])
+    func equivalent(_ typed: String, _ plain: String) throws {
+        let head = "stack: a\nx-a: &small {cpus: 1, memory: 1G}\nx-b: &big {<<: *small, cpus: 4}\nvolumes:\nmachines:\n"
+        let stacks = try [typed, plain].map { try StackFile.read(head + "  web: {image: x, \($0)}", path: "s") }
+        #expect(stacks[0] == stacks[1])
     }
 
     @Test("what is written is read as it was")

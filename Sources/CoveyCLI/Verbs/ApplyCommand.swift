@@ -89,10 +89,7 @@ struct ApplyCommand: Verb {
                 throw CoveyError(.notFound, "there is no file \(file)", remedy: "name a stack's file, or - for stdin")
             }
         }
-        guard let text = String(validating: bytes, as: UTF8.self) else {
-            throw CoveyError(.invalid, "\(file): this is no UTF-8 text", remedy: "save it as UTF-8")
-        }
-        return text
+        return try InputText.decode(bytes, path: file)
     }
 }
 

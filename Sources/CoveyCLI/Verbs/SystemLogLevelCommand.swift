@@ -27,9 +27,9 @@ struct SystemLogLevelCommand: Verb {
         static var allValueStrings: [String] { LogLevel.allCases.map(\.rawValue) + ["default"] }
 
         init?(argument: String) {
-            if argument == "default" {
+            if argument.lowercased() == "default" {
                 self = .configured
-            } else if let level = LogLevel(rawValue: argument) {
+            } else if let level = LogLevel(ignoringCase: argument) {
                 self = .level(level)
             } else {
                 return nil

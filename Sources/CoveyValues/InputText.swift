@@ -1,0 +1,90 @@
+/// Handles text files as editors save them and as people paste them.
+package enum InputText {
+    /// Decodes UTF-8, or UTF-16 with a byte order mark, and turns CRLF and CR line endings into LF.
+    ///
+    /// - Parameter lossy: Whether invalid UTF-8 becomes U+FFFD instead of an error.
+    /// - Throws: ``ErrorCode/invalid`` with the line, for any other encoding.
+    package static func decode(_ bytes: [UInt8], path: String, lossy: Bool = false) throws(CoveyError) -> String {
+        var bytes = bytes
+        if bytes.starts(with: [0xFF, 0xFE]) || bytes.starts(with: [0xFE, 0xFF]), bytes.count.isMultiple(of: 2) {
+            let (high, low) = bytes[0] == 0xFE ? (0, 1) : (1, 0)
+            var units: [UInt16] = []
+            for index in stride(from: 0, to: bytes.count, by: 2) {
+                units.append(UInt16(bytes[index + high]) << 8 | UInt16(bytes[index + low]))
+            }
+            if let text = String(validating: units, as: UTF16.self) { bytes = Array(text.utf8) }
+        }
+        while bytes.starts(with: [0xEF, 0xBB, 0xBF]) { bytes.removeFirst(3) }
+        let (lineFeed, carriageReturn) = (UInt8(ascii: "\n"), UInt8(ascii: "\r"))
+        let ending = bytes.contains(lineFeed) ? lineFeed : carriageReturn
+        var lines: [String] = []
+        for var line in bytes.split(separator: ending, omittingEmptySubsequences: false) {
+            while line.last == carriageReturn { line.removeLast() }
+            guard !line.contains(0), lossy || String(validating: line, as: UTF8.self) != nil else {
+                throw CoveyError(
+                    .invalid, "\(path):\(lines.count + 1): the line is not UTF-8 text", remedy: "save the file as UTF-8")
+            }
+            lines.append(String(decoding: line, as: UTF8.self))
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    /// The text without leading and trailing white space.
+    package static func trimmed(_ text: String) -> String {
+        var rest = text.drop(while: \.isWhitespace)
+        while rest.last?.isWhitespace == true { rest.removeLast() }
+        return String(rest)
+    }
+
+    /// The name of a character that looks like a space or like nothing, such as `a no-break space (U+00A0)`.
+    package static func invisibleName(_ scalar: Unicode.Scalar) -> String? {
+        let name: String
+        switch scalar.value {
+        case 0x09: name = "a tab"
+        case 0xA0, 0x202F: name = "a no-break space"
+        case 0x2000...0x200A, 0x205F, 0x3000: name = "a typographic space"
+        case 0xAD, 0x200B...0x200F, 0x202A...0x202E, 0x2060: name = "a zero-width character"
+        case 0xFEFF: name = "a byte order mark"
+        case 0...0x08, 0x0B, 0x0C, 0x0E...0x1F, 0x7F...0x9F: name = "a control character"
+        case _: return nil
+        }
+        let hex = String(scalar.value, radix: 16, uppercase: true)
+        return "\(name) (U+\(String(repeating: "0", count: 4 - hex.count))\(hex))"
+    }
+
+    /// Runs a parser, and if it fails because of an invisible character, names that character and its position.
+    ///
+    /// Such characters are legal in values and comments, so one is blamed only if replacing it changes the outcome.
+    package static func parse<Value>(
+        _ text: String, path: String, with parser: (String) throws -> Value
+    ) throws(CoveyError) -> Value {
+        func attempt(_ text: String) -> Result<Value, CoveyError> {
+            do { return .success(try parser(text)) } catch {
+                return .failure(error as? CoveyError ?? CoveyError(.invalid, "\(path): \(error)"))
+            }
+        }
+        let outcome = attempt(text)
+        guard case .failure(let failure) = outcome else { return try outcome.get() }
+        var scalars = Array(text.unicodeScalars)
+        var (line, start, attempts) = (0, 0, 0)
+        while start < scalars.count, attempts < mostAttempts {
+            let end = scalars[start...].firstIndex(of: "\n") ?? scalars.count
+            defer { start = end + 1 }
+            line += 1
+            let suspects = (start..<end).filter { invisibleName(scalars[$0]) != nil }
+            guard let first = suspects.first, let name = invisibleName(scalars[first]) else { continue }
+            for index in suspects { scalars[index] = " " }
+            attempts += 1
+            if case .failure(let other) = attempt(String(String.UnicodeScalarView(scalars))), other == failure {
+                continue
+            }
+            throw CoveyError(
+                .invalid, "\(path):\(line):\(first - start + 1): \(name) is not allowed here",
+                remedy: "remove it from line \(line), or replace it with ordinary spaces")
+        }
+        throw failure
+    }
+
+    /// Each attempt parses the whole file again.
+    private static let mostAttempts = 32
+}
