@@ -80,6 +80,7 @@ extension Verb {
             return ErrorCode.invalid.exitCode
         } catch {
             let known = CoveyError.wrapping(error)
+            if known.resource == CoveyError.outputClosed.resource { return 128 + SIGPIPE }
             Standard.error(ErrorText.lines(known))
             return exitCode(of: known)
         }

@@ -91,6 +91,14 @@ import Yams
         #expect(try Yams.load(yaml: name) as? [String: String] == ["k\(text)": "v"])
     }
 
+    @Test("control characters are escaped in tables and messages")
+    func escapes() {
+        var table = Table("A", "B")
+        table.rows = [["\u{1B}[31m\n", "ü\u{9B}\u{202E}"]]
+        #expect(table.text == "A           B\n\\x1b[31m\\n  ü\\x9b\\u202e\n")
+        #expect(TerminalText.lines("a\rb\u{7}\r\n\tc\n") == "a\\rb\\x07\r\n\tc\n")
+    }
+
     @Test("a timeline is drawn one stage behind the other")
     func timeline() {
         let stages = [

@@ -8,8 +8,8 @@ struct FindingsText {
     init(_ findings: [Finding], inColour: Bool) {
         var text = ""
         for finding in findings {
-            text += "\(Self.mark(finding.state, inColour))  \(finding.message)\n"
-            if finding.state != .pass, let remedy = finding.remedy { text += "         \(remedy)\n" }
+            text += "\(Self.mark(finding.state, inColour))  \(TerminalText.lines(finding.message))\n"
+            if finding.state != .pass, let remedy = finding.remedy { text += "         \(TerminalText.lines(remedy))\n" }
         }
         let failures = findings.count { $0.state == .failure }
         let warnings = findings.count { $0.state == .warning }

@@ -4,11 +4,17 @@ internal import Glibc
 
 /// Standard output and error of this process.
 enum Standard {
-    /// Writes data.
-    static func output(_ text: String) { write(STDOUT_FILENO, text) }
+    /// Writes data, with control characters escaped.
+    static func output(_ text: String) { write(STDOUT_FILENO, TerminalText.lines(text)) }
 
-    /// Writes everything else.
-    static func error(_ text: String) { write(STDERR_FILENO, text) }
+    /// Writes data that has Covey's own colours or cursor movements. The caller escapes any foreign text in it.
+    static func styledOutput(_ text: String) { write(STDOUT_FILENO, text) }
+
+    /// Writes everything else, with control characters escaped. The text may start by erasing a progress line.
+    static func error(_ text: String) {
+        let erase = text.hasPrefix("\r\u{1B}[K") ? "\r\u{1B}[K" : ""
+        write(STDERR_FILENO, erase + TerminalText.lines(String(text.dropFirst(erase.count))))
+    }
 
     /// Whether a descriptor is a terminal.
     static func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }

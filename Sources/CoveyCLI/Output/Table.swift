@@ -16,7 +16,7 @@ struct Table {
 
     /// The text; the last column is not padded.
     var text: String {
-        let all = [heads] + rows
+        let all = [heads] + rows.map { $0.map(TerminalText.line) }
         let widths = heads.indices.map { column in all.map { $0[column].count }.max() ?? 0 }
         return all.map { row in
             let cells = row.enumerated().map { column, cell in

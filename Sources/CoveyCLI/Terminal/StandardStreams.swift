@@ -28,7 +28,7 @@ struct StandardStreams: Sendable {
         do {
             try await pool.run { try writeEverything(descriptor, bytes) }
         } catch let error as SystemError where error.isErrno(EPIPE) {
-            throw CoveyError(.cancelled, "nobody reads the output any more")
+            throw CoveyError.outputClosed
         }
     }
 }

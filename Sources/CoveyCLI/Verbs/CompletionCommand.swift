@@ -26,7 +26,7 @@ struct CompletionCommand: Verb {
     var shell: Shell
 
     func perform() async throws -> Int32 {
-        Standard.output(RootCommand.completionScript(for: shell.parser))
+        Standard.styledOutput(RootCommand.completionScript(for: shell.parser))
         return 0
     }
 }

@@ -121,7 +121,7 @@ struct ConsoleCommand: Verb {
         guard let writer = seat.writer else {
             return "\r\ncovey: nobody writes now; covey console --take \(vm) does\r\n"
         }
-        return "\r\ncovey: \(writer) writes; you look on (--take takes it over)\r\n"
+        return "\r\ncovey: \(TerminalText.line(writer)) writes; you look on (--take takes it over)\r\n"
     }
 
     /// Without a terminal.

@@ -83,7 +83,7 @@ struct DoctorCommand: Verb {
         let order: [Finding.State] = [.pass, .warning, .failure]
         let sorted = order.flatMap { state in findings.filter { $0.state == state } }
         if global.printed.format == .table {
-            Standard.output(FindingsText(sorted, inColour: global.hasColour).text)
+            Standard.styledOutput(FindingsText(sorted, inColour: global.hasColour).text)
         } else {
             try global.printed.list(sorted, []) { $0.check }
         }

@@ -44,7 +44,7 @@ struct VMStatsCommand: Verb {
                 try await Task.sleep(for: pause)
                 let now = try await client.figures(vms)
                 if watch, Standard.isTerminal(1), global.printed.format == .table {
-                    Standard.output("\u{1B}[H\u{1B}[2J")
+                    Standard.styledOutput("\u{1B}[H\u{1B}[2J")
                 }
                 try show(now, before: before)
                 before = now

@@ -132,7 +132,7 @@ struct WorkspaceDiffCommand: Verb {
                     if Standard.isTerminal(1) {
                         let text = String(decoding: bytes, as: UTF8.self)
                         let plain = global.noColor || ProcessEnvironment["NO_COLOR"] != nil || stat
-                        Standard.output(plain ? GuestText.lines(text) : GuestText.coloured(bytes))
+                        Standard.styledOutput(plain ? GuestText.lines(text) : GuestText.coloured(bytes))
                     } else {
                         try await StandardStreams().write(1, bytes)
                     }
