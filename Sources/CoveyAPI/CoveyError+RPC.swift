@@ -32,6 +32,11 @@ extension ErrorCode {
     private static let others: [RPCError.Code: ErrorCode] = [.alreadyExists: .conflict, .outOfRange: .invalid]
 }
 
+extension RPCError {
+    /// Whether a daemon sent this status, rather than the transport reporting a failure of its own.
+    package var isFromDaemon: Bool { CoveyError.sent(self) != nil }
+}
+
 extension CoveyError {
     private static let domain = "covey.v1"
 
@@ -57,7 +62,7 @@ extension CoveyError {
         if let cause = status.cause { causes = [String(describing: cause)] }
     }
 
-    private static func sent(_ status: RPCError) -> CoveyError? {
+    fileprivate static func sent(_ status: RPCError) -> CoveyError? {
         do {
             guard let details = try status.unpackGoogleRPCStatus()?.details else { return nil }
             for case let any? in details.map(\.any) where any.isA(Covey_V1_Error.self) {

@@ -68,6 +68,7 @@ extension CoveyClient {
         let result = try await once {
             try await machines.watch(request, options: streamOptions) { response -> Result? in
                 for try await event in response.messages {
+                    outage.end()
                     let told: MachineEvent
                     switch event.event {
                     case .changed(let machine): told = .changed(try VirtualMachine(machine))
@@ -113,7 +114,10 @@ extension CoveyClient {
         var message = Covey_V1_KillVirtualMachineRequest(self, name, requestID)
         if let signal { message.signal = signal }
         let request = message
-        return try await mutate { try await machines.kill(request, options: options) }
+        guard signal != nil else { return try await mutate { try await machines.kill(request, options: options) } }
+        // A signal is not stored with its request id, so a repeat could deliver it twice.
+        let answer = try await once { try await machines.kill(request, options: options) }
+        return Mutation(subject: try VirtualMachine(answer.virtualMachine), operation: nil)
     }
 
     /// Asks for a new run.

@@ -26,8 +26,15 @@ extension CoveyClient {
     }
 
     /// Tells `change` of an operation now and after each change, until it is over. Returns its last state.
+    /// The watch survives a restart of the daemon.
     package func watchOperation(
         _ id: String, _ change: @escaping @Sendable (Operation) async throws -> Void = { _ in }
+    ) async throws -> Operation {
+        try await reconnecting { try await watchOperationOnce(id, change) }
+    }
+
+    private func watchOperationOnce(
+        _ id: String, _ change: @escaping @Sendable (Operation) async throws -> Void
     ) async throws -> Operation {
         var message = Covey_V1_WatchOperationRequest()
         message.tenant = tenant
@@ -38,6 +45,7 @@ extension CoveyClient {
                 var last: Operation?
                 for try await message in response.messages {
                     let operation = try Operation(message)
+                    outage.end()
                     last = operation
                     try await change(operation)
                 }
@@ -67,6 +75,8 @@ extension CoveyClient {
 
     /// Asks for an operation to be taken back.
     package func cancelOperation(_ id: String, requestID: String = requestID()) async throws -> Operation {
+        // Somebody who interrupts a command does not want to wait for the daemon to come back.
+        if let reason = CoveyClient.unreachable(endpoint) { throw reason }
         var message = Covey_V1_CancelOperationRequest()
         message.tenant = tenant
         message.requestID = requestID

@@ -16,6 +16,7 @@ package struct CoveyClient: Sendable {
     /// How long a call may take that is not a stream.
     package var timeout: Duration
 
+    let outage = Outage()
     let machines: Covey_V1_VirtualMachines.Client<Transport>
     let consoles: Covey_V1_Consoles.Client<Transport>
     let images: Covey_V1_Images.Client<Transport>
@@ -137,7 +138,7 @@ package struct CoveyClient: Sendable {
         var pause = Duration.milliseconds(100)
         for _ in 0..<3 {
             do {
-                return try await once(body)
+                return try await reconnecting { try await once(body) }
             } catch let error as CoveyError where error.code == .outcomeUnknown {
                 // The request id makes the repeat return the first result. The pause is back-off: nothing tells when a
                 // store that could not say what became of a write is well again.
@@ -145,21 +146,45 @@ package struct CoveyClient: Sendable {
                 pause *= 3
             }
         }
-        return try await once(body)
+        return try await reconnecting { try await once(body) }
+    }
+
+    /// Repeats a call or a watch while the daemon restarts, for at most ``patience``.
+    package func reconnecting<Result: Sendable>(_ body: () async throws -> Result) async throws -> Result {
+        while true {
+            do {
+                return try await body()
+            } catch let lost as CoveyError where lost.code == .unavailable && lost.resource?.kind == "daemon" {
+                guard outage.record() < CoveyClient.patience else {
+                    throw CoveyError(
+                        .unavailable, "the daemon went away and did not come back within \(CoveyClient.patience.text)",
+                        remedy: "start it again; it resumes the requests that it had accepted (covey operation ls)",
+                        cause: lost)
+                }
+                // No event announces that a daemon is back.
+                try await Task.sleep(for: .milliseconds(200))
+            }
+        }
     }
 
     /// A call whose failure is told as what it is.
     func once<Result: Sendable>(_ body: @Sendable () async throws -> Result) async throws -> Result {
         do {
-            return try await body()
+            let result = try await body()
+            outage.end()
+            return result
         } catch { throw translate(error) }
     }
 
     private func translate(_ error: any Error) -> CoveyError {
         guard let status = error as? RPCError else { return CoveyError.wrapping(error) }
         let sent = CoveyError(status)
-        if sent.code == .unavailable && sent.remedy == nil, let reason = CoveyClient.unreachable(endpoint) {
-            return reason
+        if sent.code == .unavailable, !Task.isCancelled, !status.isFromDaemon {
+            outage.record()
+            let lost = CoveyError(
+                .unavailable, "the connection to the covey daemon at \(endpoint) was lost",
+                remedy: "check that the daemon is running, then try again")
+            return (CoveyClient.unreachable(endpoint) ?? lost).about(ResourceReference("daemon", endpoint.socket))
         }
         if Task.isCancelled && sent.code != .cancelled && sent.remedy == nil {
             return CoveyError(.cancelled, "the call was cancelled")

@@ -16,9 +16,11 @@ struct FaultPointTests {
         let name = machineName(point)
         try await host.stopDaemon()
         try await host.start(faultPoint: point)
-        _ = try await host.run("vm", "create", "--name", name, "--wait", "created", "busybox")
+        async let client = host.run("vm", "create", "--name", name, "busybox")
         #expect(try await host.daemonEnded() == .signalled(9))
         try await host.start()
+        let outcome = try await client
+        #expect(outcome.code == 0, "\(outcome)")
         let machine = try await host.ready(name)
         #expect(try host.machineProcesses(machine.id) == [machine.status.pid])
         #expect(try await host.succeed("exec", name, "--", "hostname").text == "\(name)\n")
@@ -36,9 +38,11 @@ struct FaultPointTests {
         try await host.start(faultPoint: point)
         try await host.succeed("vm", "create", "--name", name, "busybox")
         let id = try await host.inspect(name).id
-        _ = try await host.run("vm", "stop", name)
+        async let client = host.run("vm", "stop", name)
         #expect(try await host.daemonEnded() == .signalled(9))
         try await host.start()
+        let outcome = try await client
+        #expect(outcome.code == 0, "\(outcome)")
         let machine = try await host.phase(name, "stopped")
         #expect(machine.status.lastEnd == "stopped")
         #expect(try host.machineProcesses(id).isEmpty)
@@ -51,9 +55,11 @@ struct FaultPointTests {
         let host = try await TestHost.current()
         try await host.stopDaemon()
         try await host.start(faultPoint: "run.programEnded")
-        _ = try await host.run("run", "--name", "code", "busybox", "--", "sh", "-c", "echo out; exit 3")
+        async let client = host.run("run", "--name", "code", "busybox", "--", "sh", "-c", "echo out; exit 3")
         #expect(try await host.daemonEnded() == .signalled(9))
         try await host.start()
+        let outcome = try await client
+        #expect(outcome.code == 3, "\(outcome)")
         let machine = try await host.phase("code", "stopped")
         #expect(machine.status.exitCode == 3)
         #expect(machine.status.lastEnd == "programExited")
@@ -75,9 +81,11 @@ struct FaultPointTests {
         try await host.start(faultPoint: point)
         try await host.succeed("vm", "create", "--name", name, "--wait", "running", "busybox")
         let id = try await host.inspect(name).id
-        _ = try await host.run("vm", "rm", "-f", name)
+        async let client = host.run("vm", "rm", "-f", name)
         #expect(try await host.daemonEnded() == .signalled(9))
         try await host.start()
+        let outcome = try await client
+        #expect(outcome.code == 0, "\(outcome)")
         try await eventually("the machine is gone") { try await host.isGone(name) }
         #expect(try host.machineProcesses(id).isEmpty)
         try await nothingIsLeft(host)

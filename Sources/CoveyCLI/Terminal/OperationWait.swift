@@ -27,6 +27,8 @@ extension CoveyClient {
                         _ = try await cancelOperation(id)
                     } catch let error as CoveyError where error.code == .conflict {
                         throw CoveyError(.cancelled, "interrupted, when nothing could be taken back any more")
+                    } catch let error as CoveyError where error.code == .unavailable {
+                        throw CoveyError(.cancelled, "interrupted; operation \(id) was not cancelled", cause: error)
                     }
                 }
                 return nil

@@ -126,7 +126,8 @@ package struct CallChain: ServerInterceptor {
     }
 
     private static let stopping = CoveyError(
-        .unavailable, "the covey daemon is stopping", remedy: "try again when it is back; machines go on running")
+        .unavailable, "the covey daemon is stopping", remedy: "try again when it is back; machines go on running",
+        resource: ResourceReference("daemon", "covey"))
 
     private func end<Output>(_ method: String, failing error: RPCError) -> StreamingServerResponse<Output> {
         counters.end(method, failure: CoveyError(error).code)
