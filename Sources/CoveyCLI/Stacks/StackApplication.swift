@@ -87,9 +87,11 @@ struct StackApplication: Sendable {
         switch resource.kind {
         case .machines:
             // Against what was seen: what somebody else changed meanwhile is not overwritten.
-            return try await client.changeMachine(
+            let changed = try await client.changeMachine(
                 resource.name, step.machineChange, dryRun: dryRun, revision: step.there?.revision
-            ).changes
+            )
+            if !dryRun { try await LiveWait(quiet: quiet).wait(client, changed.machine, changed.changes) }
+            return changed.changes
         case .networks: if !dryRun { _ = try await client.updateNetwork(resource.name, step.networkChange) }
         case .volumes:
             guard let size = resource.size, !dryRun else { return [] }

@@ -93,10 +93,22 @@ struct ExecCommand: Verb {
         return try await global.connect { client in
             var record = try await client.exec(reference.machine, beginning: exec)
             try await client.signal(reference.machine, exec: record.id, signal?.number)
-            if global.printed.format != .table,
-                let now = try await client.execs(reference.machine).first(where: { $0.id == record.id })
-            {
+            if record.id == ExecRecord.main {
+                // Its VM stops with it, and cannot be asked any more.
+                try global.printed.mutated(record, name: record.id)
+                return 0
+            }
+            // The default signal and KILL are meant to end the process. There is no watch of execs, so poll.
+            let shouldExit = signal == nil || signal?.number == 9
+            let deadline = ContinuousClock.now + .seconds(5)
+            while let now = try await client.execs(reference.machine).first(where: { $0.id == record.id }) {
                 record = now
+                guard shouldExit, now.running else { break }
+                guard ContinuousClock.now < deadline else {
+                    Standard.error("warning: it is still running; force it with: covey exec kill -s KILL \(target)\n")
+                    break
+                }
+                try await Task.sleep(for: .milliseconds(50))
             }
             try global.printed.mutated(record, name: record.id)
             return 0

@@ -34,27 +34,12 @@ struct LiveWait: Sendable {
     private func settled(
         _ client: CoveyClient, _ machine: VirtualMachine, _ volumes: Set<Substring>
     ) async throws -> VirtualMachine? {
-        let (id, generation) = (machine.metadata.id.description, machine.metadata.generation)
-        return try await withThrowingTaskGroup(of: VirtualMachine?.self) { group in
-            group.addTask {
-                try await client.watchMachines(id) { event -> VirtualMachine?? in
-                    switch event {
-                    case .changed(let now):
-                        let isLeaving = now.spec.volumes.contains { $0.leaving && volumes.contains($0.volume[...]) }
-                        let isDone = now.status.observedGeneration >= generation && !isLeaving
-                        return isDone || now.status.phase != .running ? .some(now) : nil
-                    case .deleted: return .some(nil)
-                    case .synced: return nil
-                    }
-                }
+        let generation = machine.metadata.generation
+        do {
+            return try await client.waitForMachine(machine.metadata.id, within: LiveWait.limit) { now in
+                let isLeaving = now.spec.volumes.contains { $0.leaving && volumes.contains($0.volume[...]) }
+                return (now.status.observedGeneration >= generation && !isLeaving) || now.status.phase != .running
             }
-            group.addTask {
-                // The deadline itself.
-                try await Task.sleep(for: LiveWait.limit)
-                return nil
-            }
-            defer { group.cancelAll() }
-            return try await group.next() ?? nil
-        }
+        } catch let error as CoveyError where error.code == .deadline { return nil }
     }
 }

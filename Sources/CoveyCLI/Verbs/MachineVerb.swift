@@ -18,7 +18,7 @@ extension MachineVerb {
             try await forEach(vms) { name in
                 let asked = try await ask(client, name)
                 try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
-                try global.printed.mutated(asked.subject, name: name)
+                try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
             }
         }
     }

@@ -134,6 +134,9 @@ struct PoolRemoveCommand: Verb {
             try await forEach(pools) { name in
                 let pool = try await client.pool(name)
                 try await client.deletePool(name)
+                for machine in try await client.listMachines() where machine.spec.pool == pool.metadata.id {
+                    try await EffectWait(client: client).deleted(machine)
+                }
                 try global.printed.mutated(pool, name: pool.metadata.name)
             }
         }

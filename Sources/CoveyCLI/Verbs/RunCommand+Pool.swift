@@ -42,7 +42,6 @@ extension RunCommand {
             }
             if rm && !ran.goesOn {
                 try await cleanUp(client, id)
-                try await awaitRemoval(client, id)
             }
             return ran.code
         }

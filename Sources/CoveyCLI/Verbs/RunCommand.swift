@@ -140,11 +140,13 @@ struct RunCommand: Verb {
             }
         } catch {
             try await cleanUp(client, id)
+            // A command that cannot be started stops its VM too.
+            if (error as? CoveyError)?.resource?.kind == "program" { try await EffectWait(client: client).runEnded(made) }
             throw error
         }
         switch end {
         case .program(let exit):
-            if rm { try await awaitRemoval(client, id) }
+            try await EffectWait(client: client).runEnded(made)
             return exit?.code ?? 0
         case .left: return try await end.code(in: made.metadata.name, exec: ExecRecord.main, client)
         case .gaveUp:
@@ -166,6 +168,7 @@ struct RunCommand: Verb {
         }
         do {
             let last = try await client.machine(id)
+            try await EffectWait(client: client).runEnded(last)
             if let error = last.status.lastError, last.status.phase == .failed { throw error }
             return last.status.exitCode ?? 0
         } catch let error as CoveyError where error.code == .notFound && rm {
@@ -173,20 +176,12 @@ struct RunCommand: Verb {
         }
     }
 
-    /// The name is free again when the command is over. A daemon that is slow or away removes the machine later.
-    func awaitRemoval(_ client: CoveyClient, _ id: String) async throws {
-        do {
-            try await MachineWait(goal: .deleted, limit: .seconds(10)).wait(client, id)
-        } catch let error as CoveyError where [.notFound, .deadline, .unavailable].contains(error.code) {
-            return
-        }
-    }
-
     /// A machine of `--rm` does not stay behind when it could not be followed.
     func cleanUp(_ client: CoveyClient, _ id: String) async throws {
         guard rm else { return }
         do {
-            _ = try await client.deleteMachine(id, force: true)
+            let asked = try await client.deleteMachine(id, force: true)
+            try await EffectWait(client: client).deleted(asked.subject)
         } catch let error as CoveyError where error.code == .notFound {
             // The daemon was faster.
         }

@@ -23,7 +23,9 @@ struct VMKillCommand: Verb {
                 let number = signal?.number == 9 ? nil : signal?.number
                 let asked = try await client.killMachine(name, signal: number)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
+                let effects = EffectWait(client: client)
+                if asked.operation != nil, asked.subject.spec.removeWhenStopped { try await effects.runEnded(asked.subject) }
+                try global.printed.mutated(try await effects.current(asked.subject), name: name)
             }
         }
     }

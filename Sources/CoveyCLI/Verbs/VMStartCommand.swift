@@ -31,7 +31,7 @@ struct VMStartCommand: Verb {
             try await forEach(vms) { name in
                 let asked = try await client.startMachine(name, cold: cold)
                 try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
-                try global.printed.mutated(asked.subject, name: name)
+                try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
             }
         }
     }

@@ -23,7 +23,9 @@ struct VMStopCommand: Verb {
             try await forEach(vms) { name in
                 let asked = try await client.stopMachine(name, timeout: timeout?.duration, force: force)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
+                let effects = EffectWait(client: client)
+                if asked.operation != nil, asked.subject.spec.removeWhenStopped { try await effects.runEnded(asked.subject) }
+                try global.printed.mutated(try await effects.current(asked.subject), name: name)
             }
         }
     }

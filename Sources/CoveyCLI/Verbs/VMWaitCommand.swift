@@ -34,10 +34,11 @@ struct VMWaitCommand: Verb {
                 try global.printed.mutated(machine, name: machine.metadata.name)
                 return 0
             }
+            let ended = try await EffectWait(client: client).runEnded(machine) ?? machine
             if global.printed.format == .table {
                 Standard.output("\(code)\n")
             } else {
-                try global.printed.mutated(machine, name: machine.metadata.name)
+                try global.printed.mutated(ended, name: machine.metadata.name)
             }
             return code
         }
