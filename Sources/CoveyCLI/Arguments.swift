@@ -14,7 +14,10 @@ extension RestartPolicy: ExpressibleByArgument {
 }
 
 extension VolumeMount: ExpressibleByArgument {
-    package init?(argument: String) { self.init(argument) }
+    package init?(argument: String) {
+        guard !DockerOptions.isHostPath(argument) else { return nil }
+        self.init(argument)
+    }
 }
 
 extension ScratchDisk: ExpressibleByArgument {
@@ -45,6 +48,16 @@ struct DurationArgument: ExpressibleByArgument, Sendable {
 
     init?(argument: String) {
         guard let duration = Duration(text: argument) else { return nil }
+        self.duration = duration
+    }
+}
+
+/// How long a VM may take to stop: a duration, or a number of seconds as in `docker stop -t 5`.
+struct GracePeriod: ExpressibleByArgument, Sendable {
+    let duration: Duration
+
+    init?(argument: String) {
+        guard let duration = Duration(text: UInt(argument) == nil ? argument : argument + "s") else { return nil }
         self.duration = duration
     }
 }

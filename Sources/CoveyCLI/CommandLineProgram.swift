@@ -24,8 +24,9 @@ package enum CommandLineProgram {
 
     private static func run(_ arguments: [String]) async -> Int32 {
         if let plain = ExecCommand.plain(arguments) { return await plain.execute() }
+        var command: any ParsableCommand
+        do { command = try Invocation(arguments).parse() } catch { return refused(error, arguments) }
         do {
-            var command = try RootCommand.parseAsRoot(arguments)
             if let verb = command as? any Verb { return await verb.execute() }
             if var asynchronous = command as? any AsyncParsableCommand {
                 try await asynchronous.run()
@@ -39,24 +40,28 @@ package enum CommandLineProgram {
         } catch let error as SystemError {
             Standard.error(ErrorText.lines(error.coveyError))
             return error.coveyError.code.exitCode
-        } catch { return refused(error) }
+        } catch { return refused(error, []) }
     }
 
     /// What the parser says: help is an answer, anything else a usage error.
-    private static func refused(_ error: any Error) -> Int32 {
+    private static func refused(_ error: any Error, _ arguments: [String]) -> Int32 {
         if let code = error as? ExitCode { return code.rawValue }
         let text = RootCommand.fullMessage(for: error)
         guard RootCommand.exitCode(for: error) != .success else {
             Standard.output(text.isEmpty ? "" : text + "\n")
             return 0
         }
-        let lines = text.split(separator: "\n", omittingEmptySubsequences: true).map { String($0) }
-        var told = "error: \(RootCommand.message(for: error))\n"
-        for line in lines {
-            let trimmed = String(line.drop { $0 == " " })
-            if trimmed.hasPrefix("See '") { told += "hint: see \(trimmed.dropFirst(4))\n" }
+        let advice = UsageAdvice(arguments)
+        var hints = advice.hints
+        if advice.suggestion == nil {
+            // The parser's message has the help of the option in question, which says what form it takes.
+            for line in text.split(separator: "\n") where line.hasPrefix("Help:") && advice.problem == nil {
+                hints.append(InputText.trimmed(String(line.dropFirst("Help:".count))))
+            }
+            hints.append("see '\((["covey"] + advice.path).joined(separator: " ")) --help'")
         }
-        Standard.error(told)
+        let problem = (error as? CoveyError)?.message ?? advice.problem ?? RootCommand.message(for: error)
+        Standard.error("error: \(problem)\n" + hints.map { "hint: \($0)\n" }.joined())
         return 2
     }
 }
@@ -66,9 +71,12 @@ struct RootCommand: AsyncParsableCommand {
     static var configuration: CommandConfiguration {
         CommandConfiguration(
             commandName: "covey", abstract: "Run microVMs as easily as processes.",
-            discussion: "Example: covey run debian -- cat /etc/os-release", version: CoveyVersion.current,
+            discussion: "Example: covey run debian cat /etc/os-release", version: CoveyVersion.current,
             subcommands: [
                 RunCommand.self, PsCommand.self, ExecCommand.self, AttachCommand.self, LogsCommand.self,
+                VMStopCommand.self, VMStartCommand.self, VMRestartCommand.self, VMKillCommand.self,
+                VMRemoveCommand.self,
+                InspectCommand.self, VMStatsCommand.self, ImagesCommand.self, ImagePullCommand.self,
                 ConsoleCommand.self, TopCommand.self, ForkCommand.self,
                 SSHCommand.self, SSHConfigCommand.self, SSHProxyCommand.self, SSHKnownHostsCommand.self,
                 CopyCommand.self, PortForwardCommand.self, EventsCommand.self,

@@ -19,7 +19,8 @@ extension ErrorCode {
 
 extension CoveyError {
     /// The reader of the output has gone. The command exits silently, as if killed by SIGPIPE.
-    static let outputClosed = CoveyError(.cancelled, "the output was closed", resource: ResourceReference("pipe", "output"))
+    static let outputClosed = CoveyError(
+        .cancelled, "the output was closed", resource: ResourceReference("pipe", "output"))
 
     /// The exit code of a verb that passes a guest's codes through, as docker does it: 127 where there is no such
     /// program, 126 where it cannot be run, 125 for Covey's own failures.

@@ -9,7 +9,7 @@ struct GlobalOptions: ParsableArguments, Sendable {
     @Option(name: .shortAndLong, help: "How results are printed: table, json, yaml or name.")
     var output: OutputFormat = .table
 
-    @Flag(name: .short, help: "Print names only.")
+    @Flag(name: .shortAndLong, help: "Print names only.")
     var quiet = false
 
     @Option(help: "The daemon, such as unix:/run/covey/covey.sock (COVEY_HOST).")

@@ -58,7 +58,9 @@ struct ConfigurationFile: Sendable {
             let full = parents + [name]
             let joined = full.joined(separator: ".")
             if let key = SettingKey(rawValue: joined) {
-                guard let text = text(of: value, for: key) else { throw refusal(path, value, "\(joined) is no single value") }
+                guard let text = text(of: value, for: key) else {
+                    throw refusal(path, value, "\(joined) is no single value")
+                }
                 guard values[key] == nil else { throw refusal(path, keyNode, "\(joined) is given twice") }
                 values[key] = Value(text: text, line: keyNode.mark?.line ?? 0)
             } else if SettingKey.allCases.contains(where: { $0.rawValue.hasPrefix(joined + ".") }) {

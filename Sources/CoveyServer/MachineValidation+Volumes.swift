@@ -85,7 +85,8 @@ extension MachineValidation {
 
     private func check(size: ByteCount, of what: String) throws(CoveyError) {
         guard size >= MachineValidation.leastVolume, size <= MachineValidation.mostVolume else {
-            throw CoveyError(.invalid, "a \(what) of \(size) is out of range", remedy: size.missingUnitHint ?? "use 16M to 64T")
+            throw CoveyError(
+                .invalid, "a \(what) of \(size) is out of range", remedy: size.missingUnitHint ?? "use 16M to 64T")
         }
     }
 }

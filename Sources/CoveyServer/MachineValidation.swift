@@ -164,7 +164,9 @@ package struct MachineValidation: Sendable {
 
     func check(memory: ByteCount) throws(CoveyError) {
         guard memory >= MachineValidation.leastMemory, memory <= MachineValidation.mostMemory else {
-            throw CoveyError(.invalid, "memory of \(memory) is out of range", remedy: memory.missingUnitHint ?? "use --memory 64M to 1T")
+            throw CoveyError(
+                .invalid, "memory of \(memory) is out of range",
+                remedy: memory.missingUnitHint ?? "use --memory 64M to 1T")
         }
         guard memory <= limits.memory else {
             throw CoveyError(
@@ -175,7 +177,8 @@ package struct MachineValidation: Sendable {
 
     func check(disk: ByteCount) throws(CoveyError) {
         guard disk >= MachineValidation.leastDisk, disk <= MachineValidation.mostDisk else {
-            throw CoveyError(.invalid, "a disk of \(disk) is out of range", remedy: disk.missingUnitHint ?? "use --disk 16M to 64T")
+            throw CoveyError(
+                .invalid, "a disk of \(disk) is out of range", remedy: disk.missingUnitHint ?? "use --disk 16M to 64T")
         }
     }
 

@@ -119,16 +119,20 @@ package struct StackFile {
         switch field.form {
         case .text(let words):
             let texts = try canonical(node, field)
-            guard texts.count == 1, let text = words.isEmpty ? texts[0] : words.first(where: { $0 == texts[0].lowercased() })
+            guard texts.count == 1,
+                let text = words.isEmpty ? texts[0] : words.first(where: { $0 == texts[0].lowercased() })
             else { throw wrong(node, field) }
             return .text(text)
         case .number(let range):
-            guard let text = node.scalar?.string, let number = Int64(InputText.trimmed(text)), range.contains(number) else {
+            guard let text = node.scalar?.string, let number = Int64(InputText.trimmed(text)), range.contains(number)
+            else {
                 throw wrong(node, field)
             }
             return .number(number)
         case .flag:
-            guard let text = node.scalar?.string, let flag = Yams.Node(InputText.trimmed(text)).bool else { throw wrong(node, field) }
+            guard let text = node.scalar?.string, let flag = Yams.Node(InputText.trimmed(text)).bool else {
+                throw wrong(node, field)
+            }
             return .flag(flag)
         case .list: return .list(try list(node, field))
         case .set: return .list(try list(node, field).sorted())
@@ -142,11 +146,13 @@ package struct StackFile {
         for item in node.sequence.map({ Array($0) }) ?? [node] {
             if let text = item.scalar?.string {
                 guard let sign = text.firstIndex(of: "=") else {
-                    throw refusal(item, "this entry of \(field.name) has no value", remedy: "write KEY=VALUE or KEY: VALUE")
+                    throw refusal(
+                        item, "this entry of \(field.name) has no value", remedy: "write KEY=VALUE or KEY: VALUE")
                 }
                 // Unquoted lines without dashes would be folded into the first value.
                 guard node.sequence != nil else {
-                    throw refusal(item, "\(field.name) must be a map or a list", remedy: "write each entry as - KEY=VALUE")
+                    throw refusal(
+                        item, "\(field.name) must be a map or a list", remedy: "write each entry as - KEY=VALUE")
                 }
                 entries.append((item, String(text[..<sign]), String(text[sign...].dropFirst())))
                 continue

@@ -22,7 +22,8 @@ package enum InputText {
             while line.last == carriageReturn { line.removeLast() }
             guard !line.contains(0), lossy || String(validating: line, as: UTF8.self) != nil else {
                 throw CoveyError(
-                    .invalid, "\(path):\(lines.count + 1): the line is not UTF-8 text", remedy: "save the file as UTF-8")
+                    .invalid, "\(path):\(lines.count + 1): the line is not UTF-8 text", remedy: "save the file as UTF-8"
+                )
             }
             lines.append(String(decoding: line, as: UTF8.self))
         }

@@ -251,9 +251,11 @@ import Yams
 
     @Test("case, empty sections, empty values and lists are accepted; invisible characters and missing units are named")
     func typed() throws {
-        let text = "\u{FEFF}log:\r\n  level: DEBUG\r\nsocket:\r\nmachine:\r\n  cpus:\r\netcd:\r\n  join: ['a:1', 'b:2']\r\n"
+        let text =
+            "\u{FEFF}log:\r\n  level: DEBUG\r\nsocket:\r\nmachine:\r\n  cpus:\r\netcd:\r\n  join: ['a:1', 'b:2']\r\n"
         let configuration = try load(text).configuration
-        #expect(configuration.logLevel == .debug && configuration.cpus == 1 && configuration.etcdJoin == ["a:1", "b:2"])
+        #expect(
+            configuration.logLevel == .debug && configuration.cpus == 1 && configuration.etcdJoin == ["a:1", "b:2"])
         #expect(try load("network:\n  names:\n").configuration.names == nil)
         #expect(refusal("log:\n\tlevel: info\n")?.message.contains(":2:1: a tab") == true)
         #expect(refusal("log:\n  level:\u{A0}info\n")?.message.contains(":2:9: a no-break space") == true)

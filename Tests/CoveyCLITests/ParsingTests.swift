@@ -37,6 +37,8 @@ import Testing
         ["network", "ls"], ["network", "create", "web"], ["network", "set", "web", "--isolated"],
         ["network", "inspect", "web"], ["network", "rm", "web"], ["vm", "set", "web", "--egress", "closed"],
         ["vm", "rename", "web", "shop"], ["vm", "clone", "web", "shop"], ["vm", "protect", "web"],
+        ["stop", "web"], ["start", "web"], ["restart", "web"], ["kill", "web"], ["rm", "web"], ["inspect", "web"],
+        ["stats"], ["images"], ["pull", "alpine"], ["vm", "prune"],
         ["fork", "web"], ["vm", "fork", "web"],
         ["vm", "pause", "web"], ["vm", "suspend", "web"], ["vm", "resume", "web"], ["system", "shutdown"],
         ["vm", "ports", "web"], ["vm", "stats"],
@@ -70,6 +72,8 @@ import Testing
         #expect(verb.global.printed.format == .name)
         #expect(try verb.global.endpoint.socket == "/tmp/x.sock")
         #expect(verb.global.tenant == "team")
+        let early = try #require(try Invocation(options + ["-o", "json"] + words).parse() as? any Verb)
+        #expect(early.global.tenant == "team" && early.global.quiet && early.global.output == .json)
     }
 
     @Test("the list of verbs is complete, and every help has an example")
@@ -148,11 +152,11 @@ import Testing
         }
     }
 
-    @Test("exec kill and exec ls name what they mean, and a program stands behind --")
+    @Test("exec kill and exec ls name what they mean")
     func execSubcommands() throws {
         let kill = try parse(["exec", "kill", "-s", "KILL", "web/x"], as: ExecCommand.self)
         #expect(kill.vm == "kill" && kill.listed == "web/x" && kill.signal?.number == 9)
-        for wrong in [["exec", "kill", "web"], ["exec", "-s", "KILL", "web", "--", "true"], ["exec", "web", "true"]] {
+        for wrong in [["exec", "kill", "web"], ["exec", "-s", "KILL", "web", "--", "true"]] {
             #expect(throws: (any Error).self) { try RootCommand.parseAsRoot(wrong) }
         }
     }
@@ -228,7 +232,7 @@ import Testing
             as: ExecCommand.self)
         #expect(command.detach)
         #expect(command.user == "1:2")
-        #expect(command.env.map == ["A": "B"])
+        #expect(try command.environment.variables() == ["A": "B"])
         #expect(command.workdir == "/x")
         #expect(command.command == ["ls", "-l"])
         #expect(try parse(["exec", "ls", "web"], as: ExecCommand.self).listed == "web")
@@ -262,7 +266,7 @@ import Testing
         "what cannot be read is a usage error with exit code 2",
         arguments: [
             ["nonsense"], ["run"], ["run", "--cpus", "many", "x"], ["run", "--memory", "12x", "x"],
-            ["run", "-d", "-i", "x"], ["exec", "web"], ["exec", "web", "true"], ["vm", "wait", "web"],
+            ["run", "-v", "a:/b", "x"], ["exec", "web"], ["vm", "wait", "web"],
             ["vm", "wait", "web", "--for", "tea"], ["vm", "kill", "--signal", "TEA", "web"],
             ["run", "--restart", "on-failure:-1", "x"], ["run", "--env", "=x", "y"], ["logs", "--since", "1", "x"],
             ["ps", "-o", "xml"], ["volume", "create", "data"], ["volume", "create", "data", "--size", "much"],

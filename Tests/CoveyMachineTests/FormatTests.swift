@@ -36,7 +36,8 @@ struct FormatTests {
         ["pool", "ls"],
         ["network", "ls"],
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
-        ["doctor", "--leaks"], ["image", "prune", "--dry-run"],
+        ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
+        ["inspect", "web"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
@@ -56,7 +57,7 @@ struct FormatTests {
         "snapshot create", "snapshot restore", "snapshot inspect", "snapshot rm",
         "snapshot schedule", "snapshot export", "snapshot import", "pool create", "pool set", "pool inspect", "pool rm",
         "vm start", "vm kill", "vm restart", "vm wait", "vm pause", "vm resume", "vm suspend", "fork", "vm fork",
-        "image build", "image pull",
+        "image build", "image pull", "stop", "start", "restart", "kill", "rm", "stats", "pull",
         "image history", "image export", "image import", "image register", "image promote", "kernel import",
         "kernel pull", "kernel inspect", "kernel rm", "network create", "network set", "network inspect", "network rm",
         "node inspect", "operation inspect", "operation watch", "operation cancel", "registry login",

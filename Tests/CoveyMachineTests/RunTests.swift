@@ -64,13 +64,32 @@ struct RunTests {
     @Test("the exit code of a machine's program is kept, and its output too")
     func kept() async throws {
         let host = try await TestHost.current()
-        let outcome = try await host.run("run", "--name", "kept", "busybox", "--", "sh", "-c", "echo hi; exit 7")
+        let outcome = try await host.run(
+            "run", "--name", "kept", "-l", "job=kept", "busybox", "sh", "-c", "echo hi; exit 7")
         #expect(outcome.code == 7)
-        let machine = try await host.phase("kept", "stopped")
+        let machine = try await host.inspect("kept")
+        #expect(machine.status.phase == "stopped")
         #expect(machine.status.exitCode == 7)
         #expect(machine.status.lastEnd == "programExited")
         #expect(machine.status.pid == nil)
         #expect(try await host.succeed("logs", "kept").text == "hi\n")
+        #expect(try await host.succeed("vm", "prune", "-l", "job=kept").text == "kept\n")
+        #expect(try await host.isGone("kept"))
+    }
+
+    @Test("a script written for Docker works line by line, and a closed pipe ends exec silently")
+    func dockerScript() async throws {
+        let host = try await TestHost.current()
+        let script = """
+            covey() { \(host.programs.covey) --tenant default "$@"; }
+            echo A=1 | covey run -dit --rm --name habit --env-file /dev/stdin busybox
+            covey exec -e B -w /bin habit sh -c 'echo $A $B $PWD'
+            { covey exec habit yes || echo $? >&2; } | head -1
+            covey stop -q -t 1 habit
+            covey inspect habit 2>/dev/null || echo $?
+            """
+        let outcome = try await runProgram("sh", ["-ec", script], environment: ["COVEY_HOST": host.socket, "B": "2"])
+        #expect(outcome.lines == ["habit", "1 2 /bin", "y", "habit", "3"] && outcome.error == "141\n", "\(outcome)")
     }
 
     @Test("the time line names each stage of the start, and the sum is not more than the whole")

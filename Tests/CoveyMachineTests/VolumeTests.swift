@@ -199,16 +199,14 @@ struct VolumeTests {
             ["volume", "create", "step", "--size", "16M"], ["volume", "resize", "step", "--size", "32M"],
             ["volume", "rm", "step"],
         ]
-        for step in steps {
-            let outcome = try await host.run(step)
-            if outcome.code == 0 { continue }
-            #expect(try await host.daemonEnded() == .signalled(9))
-            try await host.start()
-            try await eventually("every operation has ended") {
-                try await host.succeed("operation", "ls").lines.dropFirst().allSatisfy { line in
-                    ["succeeded", "failed", "cancelled"].contains { line.contains(" \($0) ") }
-                }
+        for (step, fatal) in zip(steps, ["volume.made", "volume.grown", "volume.removed"]) {
+            async let client = host.run(step)
+            if fatal == point {
+                #expect(try await host.daemonEnded() == .signalled(9))
+                try await host.start()
             }
+            let outcome = try await client
+            #expect(outcome.code == 0, "\(outcome)")
         }
         #expect(try await host.run("volume", "inspect", "step").code == 3)
         #expect(try await host.strayVolumes().isEmpty)

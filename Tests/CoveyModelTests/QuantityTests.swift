@@ -7,11 +7,13 @@ import Testing
         arguments: [
             ("0", 0), ("1000", 1000), ("512M", 512 << 20), ("4G", 4 << 30), ("4GiB", 4 << 30), ("4gb", 4 << 30),
             ("1k", 1024), ("2T", 2 << 40), ("007K", 7 << 10), ("1.5G", 1536 << 20), ("512Mi", 512 << 20),
-("1 GB", 1 << 30), (" .5g ", 512 << 20), ("1.1G", 1127 << 20),
+            ("1 GB", 1 << 30), (" .5g ", 512 << 20), ("1.1G", 1127 << 20),
         ] as [(String, Int64)])
     func reads(text: String, bytes: Int64) { #expect(ByteCount(text) == ByteCount(bytes)) }
 
-    @Test("what is no size is refused", arguments: ["", "G", "-1", "1,5G", "1.5", "1.G", "1.2.3G", "4i", "4X", "9999999999T", "4 4G", "0x10"])
+    @Test(
+        "what is no size is refused",
+        arguments: ["", "G", "-1", "1,5G", "1.5", "1.G", "1.2.3G", "4i", "4X", "9999999999T", "4 4G", "0x10"])
     func refuses(text: String) { #expect(ByteCount(text) == nil) }
 
     @Test("the text of a size is read back as the same size")
@@ -36,7 +38,10 @@ import Testing
 @Suite(.timeLimit(.minutes(10))) struct DurationTextTests {
     @Test(
         "a duration is read with its units",
-        arguments: [("90s", 90_000), ("10m", 600_000), ("1h30m", 5_400_000), ("250ms", 250), ("7d", 604_800_000), ("1.5s", 1500), ("1 hour 5min", 3_900_000)]
+        arguments: [
+            ("90s", 90_000), ("10m", 600_000), ("1h30m", 5_400_000), ("250ms", 250), ("7d", 604_800_000),
+            ("1.5s", 1500), ("1 hour 5min", 3_900_000),
+        ]
             as [(String, Int64)])
     func reads(text: String, milliseconds: Int64) { #expect(Duration(text: text) == .milliseconds(milliseconds)) }
 

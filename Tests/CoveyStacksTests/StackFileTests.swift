@@ -90,9 +90,13 @@ private let shop = """
             ("<<: *big", "cpus: 4, memory: 1G"), ("cpus: 2, <<: *big", "cpus: 2, memory: 1G"),
             ("<<: [*small, *big]", "cpus: 1, memory: 1G"), ("env: [A=1, B=c=d, C=]", "env: {A: 1, B: c=d, C: ''}"),
             ("description: , env: , kernel: '', x-note: 1", ""), ("memory: 1.5 GB", "memory: 1536M"),
-            ("accel: TCG, healthAction: Restart, protected: 'True'", "accel: tcg, healthAction: restart, protected: true"),
+            (
+                "accel: TCG, healthAction: Restart, protected: 'True'",
+                "accel: tcg, healthAction: restart, protected: true"
+            ),
             ("restart: unless-stopped", "restart: always"), ("networks: {a: , b: {}}", "networks: [a, b]"),
-            ("ports: '80:80'", "ports: ['80:80']"), (#"command: sh -c 'a | b' "" c\ d"#, "command: [sh, -c, a | b, '', c d]"),
+            ("ports: '80:80'", "ports: ['80:80']"),
+            (#"command: sh -c 'a | b' "" c\ d"#, "command: [sh, -c, a | b, '', c d]"),
         ])
     func equivalent(_ typed: String, _ plain: String) throws {
         let head = "stack: a\nx-a: &small {cpus: 1, memory: 1G}\nx-b: &big {<<: *small, cpus: 4}\nvolumes:\nmachines:\n"

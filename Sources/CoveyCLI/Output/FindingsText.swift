@@ -9,7 +9,9 @@ struct FindingsText {
         var text = ""
         for finding in findings {
             text += "\(Self.mark(finding.state, inColour))  \(TerminalText.lines(finding.message))\n"
-            if finding.state != .pass, let remedy = finding.remedy { text += "         \(TerminalText.lines(remedy))\n" }
+            if finding.state != .pass, let remedy = finding.remedy {
+                text += "         \(TerminalText.lines(remedy))\n"
+            }
         }
         let failures = findings.count { $0.state == .failure }
         let warnings = findings.count { $0.state == .warning }

@@ -43,7 +43,9 @@ struct AttachCommand: Verb {
                     target.machine, exec: exec, recent: terminal ? AttachCommand.recent : nil, size: given.size,
                     source: source, output: output)
             }
-            if exec == ExecRecord.main, case .program(.some) = end { try await EffectWait(client: client).runEnded(machine) }
+            if exec == ExecRecord.main, case .program(.some) = end {
+                try await EffectWait(client: client).runEnded(machine)
+            }
             return try await end.code(in: target.machine, exec: exec, client)
         }
     }

@@ -19,7 +19,8 @@ struct EffectWait: Sendable {
     /// Whether the run that `before` was in, or was about to start, is over.
     static func hasEnded(_ before: VirtualMachine, now: VirtualMachine) -> Bool {
         if now.status.phase == .stopped || now.status.phase == .failed {
-            return !now.spec.removeWhenStopped || now.spec.protected || now.willRunAgain
+            let isRemoved = now.spec.removeWhenStopped && !now.spec.protected && now.status.runGeneration > 0
+            return !isRemoved || now.willRunAgain
         }
         let isLaterRun = now.status.runGeneration > max(1, before.status.runGeneration)
         return isLaterRun && (now.status.exitCode == nil || now.status.restarts > before.status.restarts)
@@ -52,13 +53,12 @@ extension VirtualMachine {
     var willRunAgain: Bool {
         if status.suspended != nil { return true }
         guard spec.wanted != .stopped else { return false }
-        if spec.hold != nil || status.observedStart < spec.startRequest || status.observedRestart < spec.restartRequest {
+        if spec.hold != nil || status.observedStart < spec.startRequest || status.observedRestart < spec.restartRequest
+        {
             return true
         }
-        switch spec.restart {
-        case .never: return false
-        case .always: return true
-        case .onFailure(let limit): return status.exitCode != 0 && status.restarts < (limit ?? .max)
-        }
+        guard let end = status.lastEnd else { return false }
+        if end == .rebooted || end == .hostDown { return true }
+        return spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts)
     }
 }

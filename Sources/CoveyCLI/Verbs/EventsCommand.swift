@@ -55,7 +55,8 @@ struct EventsCommand: Verb {
             try await client.watchEvents(filter) { event in
                 switch global.printed.format {
                 case .table:
-                    Standard.output(EventsCommand.columns.map { TerminalText.line($0.cell(event)) }.joined(separator: "  ") + "\n")
+                    Standard.output(
+                        EventsCommand.columns.map { TerminalText.line($0.cell(event)) }.joined(separator: "  ") + "\n")
                 case .json: Standard.output(try ModelPrinter.object(event, .json))
                 case .yaml: Standard.output("---\n" + (try ModelPrinter.object(event, .yaml)))
                 case .name: Standard.output(event.metadata.id.description + "\n")

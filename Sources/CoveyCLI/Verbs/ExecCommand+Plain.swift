@@ -1,15 +1,18 @@
 internal import ArgumentParser
 
 extension ExecCommand {
-    /// The command of a plain line, `exec [OPTION]… VM -- PROGRAM…` with each option once (but `--env`) and apart from its
+    /// The command of a plain line, `exec [OPTION]… VM [--] COMMAND…` with each option once (but `--env`) and apart from its
     /// value; nil for any other line, also a wrong one: those are the parser's.
     ///
     /// The parser takes longer than the program in the machine: it asks for conformances of many types, and the runtime
     /// finds each by looking at all there are.
     static func plain(_ arguments: [String]) -> ExecCommand? {
-        guard arguments.first == "exec", let end = arguments.firstIndex(of: "--") else { return nil }
+        guard arguments.first == "exec" else { return nil }
         var options = PlainOptions()
-        guard options.read(arguments[1..<end]), let machine = options.machine else { return nil }
+        guard options.read(arguments.dropFirst()), let machine = options.machine else { return nil }
+        var environment = EnvironmentOptions()
+        environment.env = options.env
+        environment.envFile = []
         var global = GlobalOptions()
         global.output = .table
         global.quiet = false
@@ -25,24 +28,25 @@ extension ExecCommand {
         found.detach = options.flags.contains("d")
         found.user = options.values["--user"]
         found.workdir = options.values["--workdir"]
-        found.env = options.env
+        found.environment = environment
         found.detachKeys = .usual
         found.signal = nil
         found.vm = machine
         found.listed = nil
-        found.command = Array(arguments[(end + 1)...])
+        found.command = options.command
         // What is wrong is told by the parser.
         do { try found.validate() } catch { return nil }
         return found
     }
 }
 
-/// The words before `--` of a plain line.
+/// The words of a plain line.
 private struct PlainOptions {
     var flags: Set<Character> = []
     var values: [String: String] = [:]
-    var env: [KeyValue] = []
+    var env: [EnvironmentEntry] = []
     var machine: String?
+    var command: [String] = []
 
     private static let flagNames: [String: Character] = ["--interactive": "i", "--tty": "t", "--detach": "d"]
     private static let valueNames = [
@@ -54,7 +58,10 @@ private struct PlainOptions {
     mutating func read(_ words: ArraySlice<String>) -> Bool {
         var words = words
         while let word = words.popFirst() {
-            if let name = PlainOptions.valueNames[word] {
+            if word == "--" {
+                command = Array(words)
+                return true
+            } else if let name = PlainOptions.valueNames[word] {
                 guard let value = words.popFirst(), !value.isEmpty, !value.hasPrefix("-") else { return false }
                 guard name == "--env" ? add(environment: value) : values.updateValue(value, forKey: name) == nil
                 else { return false }
@@ -65,8 +72,11 @@ private struct PlainOptions {
                 guard !letters.isEmpty, letters.allSatisfy({ "itd".contains($0) && flags.insert($0).inserted }) else {
                     return false
                 }
+            } else if let machine {
+                command = [word] + words
+                return !["ls", "kill"].contains(machine)
             } else {
-                guard machine == nil, !word.isEmpty else { return false }
+                guard !word.isEmpty else { return false }
                 machine = word
             }
         }
@@ -74,7 +84,7 @@ private struct PlainOptions {
     }
 
     private mutating func add(environment value: String) -> Bool {
-        guard let pair = KeyValue(argument: value) else { return false }
+        guard let pair = EnvironmentEntry(argument: value) else { return false }
         env.append(pair)
         return true
     }

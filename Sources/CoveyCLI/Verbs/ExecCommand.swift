@@ -5,13 +5,13 @@ internal import CoveyModel
 /// `covey exec`.
 struct ExecCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "exec", abstract: "Run a program in a machine.",
+        commandName: "exec", abstract: "Run a command in a running VM.",
         discussion: """
             Its exit code is passed on. With -t it is a session that outlives this client: the detach keys leave it, and \
             covey attach VM/EXEC comes back. `exec ls VM` lists the programs that were started in a machine, \
             `exec kill VM/EXEC` ends one.
 
-            Example: covey exec -it web -- /bin/sh
+            Example: covey exec -it web /bin/sh
             """)
 
     @OptionGroup var global: GlobalOptions
@@ -28,10 +28,9 @@ struct ExecCommand: Verb {
     @Option(name: .shortAndLong, help: "The user, as NAME, UID, NAME:GROUP or UID:GID.")
     var user: String?
 
-    @Option(name: [.long, .customShort("e")], help: "Environment, as KEY=VALUE.")
-    var env: [KeyValue] = []
+    @OptionGroup var environment: EnvironmentOptions
 
-    @Option(name: .shortAndLong, help: "The folder it starts in.")
+    @Option(name: .shortAndLong, help: "The working directory.")
     var workdir: String?
 
     @Option(name: .customLong("detach-keys"), help: "What leaves a program with a terminal running.")
@@ -47,7 +46,7 @@ struct ExecCommand: Verb {
     @Argument(help: "After ls the machine, after kill the program as VM/EXEC.")
     var listed: String?
 
-    @Argument(parsing: .postTerminator, help: "The program and its arguments.")
+    @Argument(parsing: .postTerminator, help: "The command and its arguments; -- is optional.")
     var command: [String] = []
 
     func exitCode(of error: CoveyError) -> Int32 {
@@ -60,18 +59,17 @@ struct ExecCommand: Verb {
                 throw ValidationError("unexpected \"\(listed)\": write the program behind --")
             }
         } else if command.isEmpty {
-            throw ValidationError("there is no program to run: write it behind --")
+            throw ValidationError("no command to run; for a shell: covey exec -it \(vm) sh")
         }
         if listed != nil, vm == "kill", listed.flatMap({ ExecReference(argument: $0)?.exec }) == nil {
             throw ValidationError("which program? write VM/EXEC")
         }
         if signal != nil, listed == nil || vm != "kill" { throw ValidationError("--signal goes with kill") }
-        if detach && (interactive || tty) { throw ValidationError("-d goes with neither -i nor -t") }
     }
 
     func perform() async throws -> Int32 {
         if let listed { return vm == "kill" ? try await kill(listed) : try await list(listed) }
-        var environment = env.map
+        var environment = try self.environment.variables()
         if tty, environment["TERM"] == nil { environment["TERM"] = ProcessEnvironment["TERM"] }
         let program = Program(
             arguments: command, environment: environment, workingDirectory: workdir, user: user, terminal: tty,

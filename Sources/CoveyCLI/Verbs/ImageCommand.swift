@@ -20,18 +20,21 @@ struct ImageListCommand: Verb {
         commandName: "ls", abstract: "List images.", discussion: "Example: covey image ls -o json",
         aliases: ["list"])
 
+    static var columns: [Column<Image>] {
+        [
+            Column("NAME") { $0.metadata.name },
+            Column("STATE") { $0.status.state.rawValue },
+            Column("SIZE") { $0.status.size?.rounded ?? "-" },
+            Column("DIGEST") { $0.status.digest.map { String($0.prefix(19)) } ?? "-" },
+            Column("CREATED") { $0.metadata.createdAt.inSeconds },
+        ]
+    }
+
     @OptionGroup var global: GlobalOptions
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let columns: [Column<Image>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("STATE") { $0.status.state.rawValue },
-                Column("SIZE") { $0.status.size?.rounded ?? "-" },
-                Column("DIGEST") { $0.status.digest.map { String($0.prefix(19)) } ?? "-" },
-                Column("CREATED") { $0.metadata.createdAt.inSeconds },
-            ]
-            try global.printed.list(try await client.listImages(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.listImages(), ImageListCommand.columns) { $0.metadata.name }
             return 0
         }
     }

@@ -22,7 +22,7 @@ struct LogsCommand: Verb {
     @Option(help: "Nothing older than this, such as 10m.")
     var since: DurationArgument?
 
-    @Option(help: "Only so many of the newest lines of what is there.")
+    @Option(name: [.long, .customShort("n")], help: "Only so many of the newest lines of what is there.")
     var tail: Int?
 
     @Flag(help: "The serial console.")

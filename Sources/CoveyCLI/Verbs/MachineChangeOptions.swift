@@ -6,7 +6,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(help: "Virtual CPUs, from the next start on.")
     var cpus: Int?
 
-    @Option(help: "Memory, such as 512M, from the next start on.")
+    @Option(name: .shortAndLong, help: "Memory, such as 512M, from the next start on.")
     var memory: ByteCount?
 
     @Option(help: "Size of the root disk, such as 4G; it grows, with its file system, and never shrinks.")

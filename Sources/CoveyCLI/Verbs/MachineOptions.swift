@@ -31,8 +31,7 @@ struct MachineOptions: ParsableArguments, Sendable {
 
     @OptionGroup var networks: MachineNetworkOptions
 
-    @Option(name: [.long, .customShort("e")], help: "Environment of its programs, as KEY=VALUE.")
-    var env: [KeyValue] = []
+    @OptionGroup var environment: EnvironmentOptions
 
     @Option(
         help: "A file that it gets before its program begins for the first time, as HOST:GUEST or HOST:GUEST:MODE.")
@@ -108,7 +107,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         request.shares = try share.map { try SharePlace(named: $0).folder }
         try networks.apply(to: &request)
         request.sshKeys = try sshKey.flatMap { try PublicKeys.read($0) }
-        request.environment = env.map
+        request.environment = try environment.variables()
         request.labels = label.map
         request.restart = restart
         request.driver = driver

@@ -13,7 +13,7 @@ extension RunCommand {
             throw ValidationError(
                 "a machine of a pool is what its snapshot is: of its options only --name and --timeout go with --pool")
         }
-        let arguments = command.isEmpty && tty ? ["/bin/sh"] : command
+        let arguments = try process.arguments(command, image: nil, terminal: tty)
         return try await global.connect { client in
             let program = Program(
                 arguments: arguments, environment: tty ? RunCommand.terminalEnvironment : [:], terminal: tty,

@@ -7,21 +7,22 @@ internal import Glibc
 /// `covey run`.
 struct RunCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "run", abstract: "Run a program in a new microVM.",
+        commandName: "run", abstract: "Run a command in a new microVM.",
         discussion: """
-            The command is the machine's program: when it ends the machine stops, and its exit code is passed on. \
-            Without a command the image's own init or entrypoint runs and the console is shown; with -t a shell.
+            The VM stops when the command exits, and covey exits with the same code. As in Docker, the words after the \
+            image replace its command and are passed to its entrypoint. A command after -- replaces the entrypoint \
+            too, unless it starts with a dash. Without a command, the image's own command or init runs.
 
-            With --pool and without an image a machine that waits goes on, and the command runs in it beside what runs \
-            there.
+            With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes.
 
-            With -d and --count several machines are made at once; one that fails is told, and the others stay.
+            With -d and --count several VMs are created at once; if one fails, the others stay.
 
-            Example: covey run --rm debian -- cat /etc/os-release
+            Example: covey run --rm debian cat /etc/os-release
             Example: covey run -d --count 3 --name worker debian -- sleep 600
             """)
 
     @OptionGroup var machine: MachineOptions
+    @OptionGroup var process: CommandOptions
     @OptionGroup var global: GlobalOptions
 
     @Option(help: "Take a machine that waits in this pool.")
@@ -51,7 +52,7 @@ struct RunCommand: Verb {
     @Argument(help: "The image, such as debian or busybox; none with --pool.")
     var image: String?
 
-    @Argument(parsing: .postTerminator, help: "The program and its arguments.")
+    @Argument(parsing: .postTerminator, help: "The command and its arguments; -- is optional.")
     var command: [String] = []
 
     func exitCode(of error: CoveyError) -> Int32 { error.relayExitCode }
@@ -70,23 +71,16 @@ struct RunCommand: Verb {
     }
 
     func perform() async throws -> Int32 {
-        if detach && (interactive || tty) { throw ValidationError("-d goes with neither -i nor -t") }
         guard let image else { return try await performInPool(pool ?? "") }
-        let arguments = command.isEmpty && tty ? ["/bin/sh"] : command
-        let program =
-            arguments.isEmpty
-            ? nil
-            : Program(
-                arguments: arguments, environment: tty ? RunCommand.terminalEnvironment : [:], terminal: tty,
-                standardInput: interactive)
-        var wanted = try machine.request(image: image, program: program, removeWhenStopped: rm)
+        var wanted = try machine.request(image: image, program: nil, removeWhenStopped: rm)
         wanted.files = try await machine.files()
         let request = wanted
         return try await global.connect { client in
             let named = MissingImage(name: image, quiet: global.quiet)
             let found = if dryRun { try await named.find(client) } else { try await named.fetch(client) }
             var request = request
-            if program == nil { request.program = ownProgram(of: found) }
+            request.program = try await process.program(
+                command, image: found, client: client, terminal: tty, input: interactive)
             let wish = request
             guard dryRun || detach || machine.noStart else {
                 let made = try await client.createMachine(wish)
@@ -108,14 +102,6 @@ struct RunCommand: Verb {
 
     /// What programs learn of the terminal that they have.
     static var terminalEnvironment: [String: String] { ProcessEnvironment["TERM"].map { ["TERM": $0] } ?? [:] }
-
-    /// What the image runs by itself, as docker does it: its entrypoint and command.
-    private func ownProgram(of image: Image?) -> Program? {
-        guard let image = image?.status.configuration, image.initPath == nil,
-            !image.entrypoint.isEmpty || image.hasOwnProgram
-        else { return nil }
-        return Program(arguments: image.entrypoint + image.command, terminal: false, standardInput: interactive)
-    }
 
     private func finishDetached(_ client: CoveyClient, _ made: Mutation<VirtualMachine>) async throws {
         let name = made.subject.metadata.name
@@ -141,7 +127,9 @@ struct RunCommand: Verb {
         } catch {
             try await cleanUp(client, id)
             // A command that cannot be started stops its VM too.
-            if (error as? CoveyError)?.resource?.kind == "program" { try await EffectWait(client: client).runEnded(made) }
+            if (error as? CoveyError)?.resource?.kind == "program" {
+                try await EffectWait(client: client).runEnded(made)
+            }
             throw error
         }
         switch end {

@@ -23,22 +23,25 @@ struct SharePlace {
             let base = String(cString: here)
             folder.hostPath = relative.isEmpty ? base : base == "/" ? "/\(relative)" : "\(base)/\(relative)"
         }
-        guard let list = opendir(folder.hostPath) else { throw SharePlace.problem(folder.hostPath, errno) }
+        guard let list = opendir(folder.hostPath) else { throw SharePlace.problem(folder, errno) }
         closedir(list)
-        guard access(folder.hostPath, X_OK) == 0 else { throw SharePlace.problem(folder.hostPath, errno) }
+        guard access(folder.hostPath, X_OK) == 0 else { throw SharePlace.problem(folder, errno) }
         self.folder = folder
     }
 
-    private static func problem(_ path: String, _ number: Int32) -> CoveyError {
+    private static func problem(_ folder: SharedFolder, _ number: Int32) -> CoveyError {
+        let path = folder.hostPath
         let reference = ResourceReference("folder", path)
         return switch number {
         case ENOENT:
             CoveyError(
-                .notFound, "the folder \(path) does not exist", remedy: "make it, or share another",
+                .notFound, "the folder \(path) does not exist",
+                remedy: "create it, or mount a named volume with --volume NAME:\(folder.path)",
                 resource: reference)
         case ENOTDIR:
             CoveyError(
-                .invalid, "\(path) is no folder", remedy: "share the folder that the file lies in",
+                .invalid, "\(path) is no folder",
+                remedy: "copy a single file with --file \(path):\(folder.path), or share its directory",
                 resource: reference)
         case EACCES:
             CoveyError(

@@ -16,6 +16,7 @@ struct VMCreateCommand: Verb {
             """)
 
     @OptionGroup var machine: MachineOptions
+    @OptionGroup var process: CommandOptions
     @OptionGroup var global: GlobalOptions
 
     @Flag(name: .shortAndLong, help: "Do not wait, as --wait created.")
@@ -27,17 +28,25 @@ struct VMCreateCommand: Verb {
     @Argument(help: "The image, such as debian or busybox.")
     var image: String
 
+    @Argument(parsing: .postTerminator, help: "The command and its arguments, as for covey run.")
+    var command: [String] = []
+
     func perform() async throws -> Int32 {
         var wanted = try machine.request(image: image, program: nil)
         wanted.files = try await machine.files()
         let request = wanted
         let goal = machine.wait ?? (detach ? .created : .ready)
         return try await global.connect { client in
+            let named = MissingImage(name: image, quiet: global.quiet)
+            let found = if dryRun { try await named.find(client) } else { try await named.fetch(client) }
+            var request = request
+            if !command.isEmpty || process.entrypoint != nil {
+                request.program = try await process.program(command, image: found, client: client)
+            }
             if dryRun {
                 try PlannedMachine(try await client.createMachine(request, dryRun: true).subject).show(global)
                 return 0
             }
-            _ = try await MissingImage(name: image, quiet: global.quiet).fetch(client)
             let made = try await client.createMachine(request)
             try await CreateWait(goal: goal, limit: machine.timeout?.duration, quiet: global.quiet)
                 .wait(client, made)

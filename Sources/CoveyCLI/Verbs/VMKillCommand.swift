@@ -24,7 +24,9 @@ struct VMKillCommand: Verb {
                 let asked = try await client.killMachine(name, signal: number)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 let effects = EffectWait(client: client)
-                if asked.operation != nil, asked.subject.spec.removeWhenStopped { try await effects.runEnded(asked.subject) }
+                if asked.operation != nil, asked.subject.spec.removeWhenStopped {
+                    try await effects.runEnded(asked.subject)
+                }
                 try global.printed.mutated(try await effects.current(asked.subject), name: name)
             }
         }

@@ -5,17 +5,29 @@ internal import CoveyModel
 /// `covey vm restart`.
 struct VMRestartCommand: MachineVerb {
     static let configuration = CommandConfiguration(
-        commandName: "restart", abstract: "Stop and start machines.", discussion: "Example: covey vm restart web")
+        commandName: "restart", abstract: "Restart VMs.", discussion: "Example: covey vm restart web")
 
     @OptionGroup var global: GlobalOptions
 
     @Option(help: "How long to wait, such as 90s.")
     var timeout: DurationArgument?
 
+    @Option(name: .shortAndLong, help: "How long the guest may take to stop before it is forced, such as 30s.")
+    var time: GracePeriod?
+
     @Argument(help: "The machines.")
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
-        try await client.restartMachine(name)
+        if let time {
+            guard try await !client.machine(name).spec.removeWhenStopped else {
+                throw CoveyError(
+                    .conflict, "-t stops vm \(name) first, which would delete it because it was run with --rm",
+                    remedy: "covey vm set \(name) --stop-timeout \(time.duration.text) && covey restart \(name)")
+            }
+            let stop = try await client.stopMachine(name, timeout: time.duration)
+            try await client.finishShowing(stop.operation, quiet: global.quiet, limit: timeout?.duration)
+        }
+        return try await client.restartMachine(name)
     }
 }

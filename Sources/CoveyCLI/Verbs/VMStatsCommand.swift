@@ -20,6 +20,9 @@ struct VMStatsCommand: Verb {
     @Flag(name: .shortAndLong, help: "Go on until Ctrl-C.")
     var watch = false
 
+    @Flag(help: "Print one sample; this is the default.")
+    var noStream = false
+
     @Option(help: "How long from one look to the next.")
     var interval: DurationArgument?
 
@@ -27,6 +30,7 @@ struct VMStatsCommand: Verb {
     var vms: [String] = []
 
     func validate() throws {
+        if watch && noStream { throw ValidationError("--watch and --no-stream exclude each other") }
         if let interval, interval.duration < .milliseconds(100) {
             throw ValidationError("--interval is at least 100ms")
         }

@@ -5,12 +5,14 @@ internal import CoveyModel
 /// `covey vm stop`.
 struct VMStopCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "stop", abstract: "Stop machines.", discussion: "Example: covey vm stop --timeout 30s web")
+        commandName: "stop", abstract: "Stop VMs.", discussion: "Example: covey vm stop --timeout 30s web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How long the guest may take before it is forced, such as 30s.")
-    var timeout: DurationArgument?
+    @Option(
+        name: [.short, .long, .customLong("time")],
+        help: "How long the guest may take before it is forced, such as 30s.")
+    var timeout: GracePeriod?
 
     @Flag(name: .shortAndLong, help: "Do not ask the guest.")
     var force = false
@@ -24,7 +26,9 @@ struct VMStopCommand: Verb {
                 let asked = try await client.stopMachine(name, timeout: timeout?.duration, force: force)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 let effects = EffectWait(client: client)
-                if asked.operation != nil, asked.subject.spec.removeWhenStopped { try await effects.runEnded(asked.subject) }
+                if asked.operation != nil, asked.subject.spec.removeWhenStopped {
+                    try await effects.runEnded(asked.subject)
+                }
                 try global.printed.mutated(try await effects.current(asked.subject), name: name)
             }
         }

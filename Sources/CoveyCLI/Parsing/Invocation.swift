@@ -1,0 +1,74 @@
+internal import ArgumentParser
+internal import CoveyModel
+
+/// A command line split into its verb and the rest, and rewritten into the form that the parser understands.
+struct Invocation {
+    /// The words that name the command, such as `vm stop`.
+    private(set) var path: [String] = []
+    /// The innermost command that was recognised.
+    private(set) var command: any ParsableCommand.Type = RootCommand.self
+    /// Global options that were written before the verb.
+    private(set) var globals: [String] = []
+    /// Everything after the verb.
+    let words: [String]
+
+    init(_ arguments: [String]) {
+        var rest = arguments[...]
+        while let word = rest.first {
+            let verbs = command.configuration.subcommands
+            if !verbs.isEmpty, let count = OptionTable.global.valueCount(of: word) {
+                globals += rest.prefix(count + 1)
+                rest = rest.dropFirst(count + 1)
+            } else if let verb = verbs.first(where: {
+                $0._commandName == word || $0.configuration.aliases.contains(word)
+            }) {
+                command = verb
+                path.append(rest.removeFirst())
+            } else {
+                break
+            }
+        }
+        words = Array(rest)
+    }
+
+    /// Whether it is `run` or `vm create`.
+    var createsMachine: Bool { path == ["run"] || path == ["vm", "create"] }
+
+    /// Whether a command for the guest follows the image or the VM.
+    var takesCommand: Bool { createsMachine || path == ["exec"] || path == ["ssh"] }
+
+    /// Parses it. Errors: the parser's; ``ErrorCode/invalid`` for a Docker option that means something else here.
+    func parse() throws -> any ParsableCommand {
+        try RootCommand.parseAsRoot(path + globals + (takesCommand ? try separatingCommand() : words))
+    }
+
+    /// The words with `--` inserted where the guest's command starts.
+    private func separatingCommand() throws -> [String] {
+        let table = try OptionTable(command)
+        var own: [String] = []
+        var rest = words[...]
+        var hasTarget = false
+        var hasPool = false
+        while let word = rest.first, word != "--" {
+            if createsMachine, let conflict = DockerOptions.conflict(rest) { throw conflict }
+            if let count = table.valueCount(of: word) {
+                // The parser would take the next word as the value of `--entrypoint=`.
+                let isEmpty = word.hasSuffix("=") && table.takesValue[String(word.dropLast())] == true
+                own += isEmpty ? [String(word.dropLast()), ""] : Array(rest.prefix(count + 1))
+                rest = rest.dropFirst(count + 1)
+                if word == "--pool" || word.hasPrefix("--pool=") { hasPool = true }
+            } else if word.hasPrefix("-"), !hasTarget || !createsMachine {
+                guard let parts = table.detachingValue(word) else { break }
+                own += parts
+                rest.removeFirst()
+            } else if hasTarget || hasPool {
+                return own + (createsMachine ? ["--keep-entrypoint", "--"] : ["--"]) + rest
+            } else {
+                if path == ["exec"], ["ls", "kill"].contains(word) { break }
+                hasTarget = true
+                own.append(rest.removeFirst())
+            }
+        }
+        return own + rest
+    }
+}

@@ -1,0 +1,79 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// Decides what a new VM runs, from the image's entrypoint and command and the words after the image.
+struct CommandOptions: ParsableArguments, Sendable {
+    @Option(help: "Run this binary instead of the image's entrypoint and command; \"\" removes the entrypoint.")
+    var entrypoint: String?
+
+    /// Set by ``Invocation`` when the command was written without `--`.
+    @Flag(help: .private)
+    var keepEntrypoint = false
+
+    private func replacesEntrypoint(with words: [String]) -> Bool {
+        entrypoint == nil && !keepEntrypoint && words.first?.hasPrefix("-") == false
+    }
+
+    /// The arguments of the main process; empty if the VM boots the image's init or idles.
+    ///
+    /// - Parameter image: Nil for an image that is built on first use, which has no entrypoint.
+    func arguments(
+        _ words: [String], image: ImageConfiguration?, terminal: Bool = false, input: Bool = false
+    ) throws(CoveyError) -> [String] {
+        if let entrypoint, !entrypoint.isEmpty { return [entrypoint] + words }
+        if replacesEntrypoint(with: words) { return words }
+        let prefix = entrypoint == nil ? image?.entrypoint ?? [] : []
+        if let first = words.first {
+            guard prefix.isEmpty, first.hasPrefix("-") else { return prefix + words }
+            throw CoveyError(
+                .notFound, "\(first) is not a command, and the image has no entrypoint to pass it to",
+                remedy: "write Covey's options before the image, and the command's name before its arguments",
+                resource: ResourceReference("program", first))
+        }
+        let own = prefix + (image?.command ?? [])
+        if terminal || (input && image?.initPath == nil) { return own.isEmpty ? ["/bin/sh"] : own }
+        if entrypoint != nil {
+            guard own.isEmpty else { return own }
+            throw CoveyError(
+                .invalid, "the image has no command without its entrypoint", remedy: "write one after the image")
+        }
+        return image?.initPath == nil && (!prefix.isEmpty || image?.hasOwnProgram == true) ? own : []
+    }
+
+    /// The main process; nil as for empty ``arguments(_:image:terminal:input:)``. Reports a skipped entrypoint.
+    func program(
+        _ words: [String], image: Image?, client: CoveyClient, terminal: Bool = false, input: Bool = false
+    ) async throws -> Program? {
+        var configuration = image?.status.configuration
+        let replaces = replacesEntrypoint(with: words)
+        if let image, !replaces, !words.isEmpty || entrypoint != nil || terminal || input {
+            configuration = try await client.configuration(of: image)
+        }
+        if replaces, let skipped = configuration?.entrypoint, !skipped.isEmpty {
+            Standard.error(
+                "note: the command after -- replaces the image's entrypoint (\(skipped.joined(separator: " "))); "
+                    + "leave out -- to keep it\n")
+        }
+        let arguments = try arguments(words, image: configuration, terminal: terminal, input: input)
+        guard !arguments.isEmpty else { return nil }
+        return Program(
+            arguments: arguments, environment: terminal ? RunCommand.terminalEnvironment : [:], terminal: terminal,
+            standardInput: input)
+    }
+}
+
+extension CoveyClient {
+    /// An image's configuration. Waits for it if another command is still pulling or building the image.
+    func configuration(of image: Image) async throws -> ImageConfiguration? {
+        guard image.status.state == .pending || image.status.state == .building else {
+            return image.status.configuration
+        }
+        let id = image.metadata.id.description
+        for operation in try await listOperations()
+        where operation.spec.targetID == id && !operation.status.state.isFinal {
+            try await finish(operation)
+        }
+        return try await self.image(id).status.configuration
+    }
+}

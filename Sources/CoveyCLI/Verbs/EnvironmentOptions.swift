@@ -1,0 +1,73 @@
+internal import ArgumentParser
+internal import CoveyModel
+internal import CoveySystem
+internal import Glibc
+
+/// `--env` and `--env-file`.
+struct EnvironmentOptions: ParsableArguments, Sendable {
+    @Option(name: [.long, .customShort("e")], help: "Set a variable: NAME=VALUE, or NAME to pass on your own value.")
+    var env: [EnvironmentEntry] = []
+
+    @Option(help: "Read variables from a file of NAME=VALUE lines; --env overrides them.", completion: .file())
+    var envFile: [String] = []
+
+    /// The variables; later entries win, and a bare name that the caller has not set is skipped. Reads the files.
+    func variables(inheriting caller: [String: String] = ProcessEnvironment.all) throws -> [String: String] {
+        var variables: [String: String] = [:]
+        for entry in try envFile.flatMap({ try EnvironmentEntry.read(file: $0) }) + env {
+            if let value = entry.value ?? caller[entry.name] { variables[entry.name] = value }
+        }
+        return variables
+    }
+}
+
+/// `NAME=VALUE` or `NAME`.
+struct EnvironmentEntry: ExpressibleByArgument, Hashable, Sendable {
+    let name: String
+    /// Nil takes the caller's value.
+    let value: String?
+
+    init?(argument: String) {
+        let parts = argument.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+        guard let first = parts.first, !first.isEmpty else { return nil }
+        name = String(decoding: first, as: UTF8.self)
+        value = parts.count == 2 ? String(decoding: parts[1], as: UTF8.self) : nil
+    }
+
+    fileprivate static func read(file path: String) throws -> [EnvironmentEntry] {
+        let bytes: [UInt8]
+        do throws(SystemError) { bytes = try readFile(path, limit: 1 << 20) } catch {
+            throw CoveyError(
+                error.isErrno(ENOENT) ? .notFound : .invalid, "cannot read the env file: \(error.coveyError.message)",
+                remedy: "check that \(path) is a readable file of NAME=VALUE lines, at most 1 MiB")
+        }
+        return try parse(bytes, path: path)
+    }
+
+    /// Parses Docker's format: one entry a line, `#` comments, and values taken literally, including any quotes.
+    ///
+    /// Errors name the line but never quote it, because it may hold a secret.
+    static func parse(_ bytes: [UInt8], path: String) throws -> [EnvironmentEntry] {
+        var entries: [EnvironmentEntry] = []
+        let lines = try InputText.decode(bytes, path: path).split(separator: "\n", omittingEmptySubsequences: false)
+        for (index, raw) in lines.enumerated() {
+            let line = String(raw.drop { $0.isWhitespace || $0 == "\u{FEFF}" })
+            if line.isEmpty || line.hasPrefix("#") { continue }
+            func refusal(_ why: String) -> CoveyError {
+                CoveyError(
+                    .invalid, "\(path):\(index + 1): the variable name \(why)",
+                    remedy: "write NAME=VALUE on one line, without \"export\" and without spaces around =")
+            }
+            guard let entry = EnvironmentEntry(argument: line.contains("=") ? line : InputText.trimmed(line)) else {
+                throw refusal("is missing")
+            }
+            for scalar in entry.name.unicodeScalars {
+                if let name = InputText.invisibleName(scalar) { throw refusal("contains \(name)") }
+                if scalar == " " { throw refusal("contains a space") }
+                if scalar == "\"" || scalar == "'" { throw refusal("contains a quote") }
+            }
+            entries.append(entry)
+        }
+        return entries
+    }
+}

@@ -1,0 +1,71 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+internal import Glibc
+
+/// `covey vm prune`.
+struct VMPruneCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "prune", abstract: "Delete all stopped and failed VMs with their disks.",
+        discussion: """
+            Volumes are kept. So are VMs that are protected, suspended, about to restart or set to start at boot, and \
+            those of pools and workspaces. On a terminal it asks for confirmation.
+
+            Example: covey vm prune --dry-run
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(name: .shortAndLong, help: "Do not ask for confirmation.")
+    var force = false
+
+    @Flag(help: "List the VMs without deleting them.")
+    var dryRun = false
+
+    @Option(name: .shortAndLong, help: "Only VMs with the label KEY=VALUE.")
+    var label: [KeyValue] = []
+
+    static func isUnused(_ machine: VirtualMachine) -> Bool {
+        let spec = machine.spec
+        guard machine.status.phase == .stopped || machine.status.phase == .failed else { return false }
+        if spec.protected || spec.startAtBoot || spec.pool != nil || machine.willRunAgain { return false }
+        return machine.metadata.labels[WorkspaceNames.Label.name] == nil
+    }
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let unused = try await client.listMachines(labels: label.map).filter(VMPruneCommand.isUnused)
+            if !dryRun, !force, !unused.isEmpty, Standard.isTerminal(STDIN_FILENO) { try await confirm(unused) }
+            var deleted: [VirtualMachine] = []
+            var code: Int32 = 0
+            for machine in unused {
+                do {
+                    if try await delete(machine.metadata.id.description, client) { deleted.append(machine) }
+                } catch let error as CoveyError {
+                    if error.code == .notFound { continue }
+                    Standard.error(ErrorText.lines(error))
+                    if code == 0 { code = error.code.exitCode }
+                    if error.code == .cancelled { break }
+                }
+            }
+            try global.printed.mutated(deleted) { $0.metadata.name }
+            return code
+        }
+    }
+
+    /// Returns false for a VM that has come into use since it was listed.
+    private func delete(_ id: String, _ client: CoveyClient) async throws -> Bool {
+        if dryRun { return true }
+        guard VMPruneCommand.isUnused(try await client.machine(id)) else { return false }
+        try await client.finishShowing(try await client.deleteMachine(id).operation, quiet: global.quiet)
+        return true
+    }
+
+    private func confirm(_ machines: [VirtualMachine]) async throws {
+        Standard.error("Delete \(machines.map(\.metadata.name).joined(separator: ", ")) with their disks? [y/N] ")
+        let reply = String(decoding: try await StandardStreams().read() ?? [], as: UTF8.self)
+        guard ["y", "yes"].contains(InputText.trimmed(reply).lowercased()) else {
+            throw CoveyError(.cancelled, "nothing was deleted")
+        }
+    }
+}

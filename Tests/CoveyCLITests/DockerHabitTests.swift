@@ -1,0 +1,112 @@
+import ArgumentParser
+import CoveyModel
+import Testing
+
+@testable import CoveyCLI
+
+@Suite(.timeLimit(.minutes(10))) struct DockerHabitTests {
+    private func words(_ line: String) -> [String] { line.split(separator: " ").map { String($0) } }
+
+    @Test(
+        "words after the image go to its entrypoint, and a command after -- replaces it",
+        arguments: [
+            ("tool", "entry default"), ("-it tool", "entry default"), ("-dit tool", "entry default"),
+            ("tool ls -l --rm -- x", "entry ls -l --rm -- x"), ("tool --flag", "entry --flag"),
+            ("tool --version", "entry --version"), ("tool --name a word", "entry word"), ("tool --rm -- sh", "sh"),
+            ("tool -- -v a:/b", "entry -v a:/b"), ("--entrypoint sh tool", "sh"),
+            ("--entrypoint sh tool -c x", "sh -c x"),
+            ("--entrypoint sh tool -- x", "sh x"), ("--entrypoint= tool ls", "ls"), ("--entrypoint= tool", "default"),
+            ("-dp80:80 -eA=1 --accel TCG -v tool a", "entry a"), ("-dp 80:80 --name=tool tool help", "entry help"),
+        ])
+    func command(_ line: String, _ expected: String) throws {
+        let run = try #require(try Invocation(words("run \(line)")).parse() as? RunCommand)
+        let image = ImageConfiguration(entrypoint: ["entry"], command: ["default"])
+        #expect(run.image == "tool")
+        #expect(try run.process.arguments(run.command, image: image, terminal: run.tty) == words(expected))
+    }
+
+    @Test("vm create, run --pool and ssh take a command too, and a bare shell runs only with input")
+    func otherVerbs() throws {
+        let create = try #require(try Invocation(words("vm create x ls -l")).parse() as? VMCreateCommand)
+        let pool = try #require(try Invocation(words("run --pool ci --rm ls -l")).parse() as? RunCommand)
+        let ssh = try #require(try Invocation(words("ssh web ls -l")).parse() as? SSHCommand)
+        for command in [create.command, pool.command, ssh.command] { #expect(command == ["ls", "-l"]) }
+        let shell = ImageConfiguration(command: ["bash"])
+        #expect(try create.process.arguments([], image: shell).isEmpty)
+        #expect(try create.process.arguments([], image: shell, input: true) == ["bash"])
+        let error = #expect(throws: CoveyError.self) { try create.process.arguments(["-c"], image: shell) }
+        #expect(error?.relayExitCode == 127)
+    }
+
+    @Test(
+        "a mistyped or Docker-only line gets the line that works",
+        arguments: [
+            ("stpo web", "stop web"), ("vm strat web", "vm start web"), ("container ls -a", "vm ls"),
+            ("rmi x", "image rm x"), ("pause a", "vm pause a"), ("vm logs a", "logs a"),
+            ("wait a", "vm wait --for exit a"),
+            ("save -o a.tar x", "image export x a.tar"), ("load -i a.tar", "image import a.tar"),
+            ("run -v d:/data x ls -v", "run --volume d:/data x ls -v"),
+            ("run -itv /etc:/e:ro,z x", "run -it --share /etc:/e:ro x"),
+            ("run --volume /etc:/e x", "run --share /etc:/e x"),
+            ("run -v /etc/passwd:/p x", "run --file /etc/passwd:/p x"),
+            ("run --mount type=volume,src=d,dst=/d,readonly x", "run --volume d:/d:ro x"),
+            ("run --net=a --privileged --memroy 1G -rm x", "run --network a --memory 1G --rm x"),
+            ("run --it x", "run -it x"), ("run -p 80 x", "run -p 80:80 x"), ("run --cpus 1.5 x", "run --cpus 2 x"),
+            ("logs --since 10 a", "logs --since 10s a"), ("inspect -f {{.Id}} a", "inspect -o json a"),
+            ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec a --user b id"),
+        ])
+    func suggestion(_ typed: String, _ meant: String) {
+        #expect(throws: (any Error).self) { try Invocation(words(typed)).parse() }
+        #expect(UsageAdvice(words(typed)).suggestion == words(meant))
+    }
+
+    @Test(
+        "what has no equivalent gets advice and no line",
+        arguments: ["build .", "run --gpus all x", "vm prune --filter a"])
+    func advice(_ typed: String) {
+        let advice = UsageAdvice(words(typed))
+        #expect(advice.suggestion == nil && advice.hints.count == 1 && advice.problem != nil)
+    }
+
+    @Test("env files are read literally, in UTF-8 or UTF-16, and errors do not show values")
+    func environment() throws {
+        let text = "\u{FEFF}A=1\r\n# note\r\n\r\n  B=\"x=y\" #z\r\nHOME\r\nC="
+        let wide = text.utf16.flatMap { [UInt8(truncatingIfNeeded: $0), UInt8($0 >> 8)] }
+        for bytes in [Array(text.utf8), wide] {
+            let entries = try EnvironmentEntry.parse(bytes, path: "e")
+            #expect(entries.map(\.name) == ["A", "B", "HOME", "C"])
+            #expect(entries.map(\.value) == ["1", "\"x=y\" #z", nil, ""])
+        }
+        for line in ["export A=secret", "A = secret", "=secret", "A\u{A0}=secret", "A: secret", "A=secret\0"] {
+            let error = try #require(throws: CoveyError.self) {
+                try EnvironmentEntry.parse(Array("\n\(line)".utf8), path: "e")
+            }
+            #expect(error.message.hasPrefix("e:2: ") && !error.message.contains("secret"))
+        }
+        let options = try EnvironmentOptions.parse(words("-e SET -e UNSET -e A=1 -e A=2"))
+        #expect(try options.variables(inheriting: ["SET": ""]) == ["SET": "", "A": "2"])
+    }
+
+    @Test("prune keeps every stopped VM that is still needed")
+    func prune() {
+        func isUnused(_ change: (inout VirtualMachine) -> Void) -> Bool {
+            var machine = VirtualMachine(
+                metadata: Metadata(
+                    id: MachineID(high: 1, low: 1), name: "a", tenant: "t", createdAt: Timestamp(milliseconds: 0)),
+                spec: MachineSpec(image: "x"), status: MachineStatus())
+            machine.spec.wanted = .running
+            machine.status.phase = .stopped
+            machine.status.observedStart = machine.spec.startRequest
+            machine.status.lastEnd = .programExited
+            change(&machine)
+            return VMPruneCommand.isUnused(machine)
+        }
+        let needed = [
+            isUnused { $0.status.phase = .running }, isUnused { $0.spec.protected = true },
+            isUnused { $0.spec.restart = .always }, isUnused { $0.spec.startRequest += 1 },
+            isUnused { $0.spec.startAtBoot = true }, isUnused { $0.metadata.labels[WorkspaceNames.Label.name] = "w" },
+        ]
+        let unused = [isUnused { _ in }, isUnused { $0.status.phase = .failed }]
+        #expect(!needed.contains(true) && unused == [true, true])
+    }
+}
