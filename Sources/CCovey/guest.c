@@ -12,6 +12,7 @@
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/reboot.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
@@ -27,7 +28,9 @@ static char *first_argument;
 
 const unsigned long COVEY_MOUNT_READ_ONLY = MS_RDONLY, COVEY_MOUNT_NO_SUID = MS_NOSUID,
                     COVEY_MOUNT_NO_DEV = MS_NODEV, COVEY_MOUNT_NO_EXEC = MS_NOEXEC, COVEY_MOUNT_MOVE = MS_MOVE,
-                    COVEY_MOUNT_BIND = MS_BIND, COVEY_MOUNT_REMOUNT = MS_REMOUNT;
+                    COVEY_MOUNT_BIND = MS_BIND, COVEY_MOUNT_REMOUNT = MS_REMOUNT, COVEY_MOUNT_RECURSIVE = MS_REC,
+                    COVEY_MOUNT_SHARED = MS_SHARED, COVEY_MOUNT_PRIVATE = MS_PRIVATE, COVEY_MOUNT_NO_ATIME = MS_NOATIME;
+const int COVEY_UNMOUNT_DETACH = MNT_DETACH;
 
 static void default_signals(void) {
     struct sigaction action;
@@ -49,11 +52,11 @@ __attribute__((noreturn)) static void fail(struct covey_program *program, int er
     _exit(1);
 }
 
-// What Linux gives a first process: programs that close every descriptor up to the limit stay fast.
-static void usual_descriptor_limit(void) {
+// The soft limit stays below the hard one: some programs close, or allocate memory for, every possible descriptor.
+static void lower_descriptor_limit(rlim_t soft) {
     struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur <= 1024) return;
-    limit.rlim_cur = 1024;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur <= soft) return;
+    limit.rlim_cur = soft;
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
@@ -64,7 +67,11 @@ static int child(void *argument) {
     default_signals();
     setsid();
     umask(022);
-    usual_descriptor_limit();
+    lower_descriptor_limit(65536);
+    if (program->namespace_pidfd >= 0 && setns(program->namespace_pidfd, CLONE_NEWNS) != 0) fail(program, errno);
+    if (program->creates_namespace && mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, NULL) != 0) {
+        fail(program, errno);
+    }
     if (program->resets_oom_score) {
         int score = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
         if (score >= 0) {
@@ -84,6 +91,13 @@ static int child(void *argument) {
     if (syscall(SYS_close_range, 3u, ~0u, 0u) != 0) fail(program, errno);
     program->failed_stage = COVEY_PROGRAM_TERMINAL;
     if (program->controls_terminal && ioctl(0, TIOCSCTTY, 0) != 0) fail(program, errno);
+    program->failed_stage = COVEY_PROGRAM_LIMITS;
+    for (size_t index = 0; index < program->limit_count; index++) {
+        struct rlimit limit = {.rlim_cur = program->limits[index].soft, .rlim_max = program->limits[index].hard};
+        if (setrlimit(program->limits[index].resource, &limit) != 0) fail(program, errno);
+    }
+    // First as root, as container runtimes do: the user need not be able to reach the image's working directory.
+    int entered = chdir(program->folder) == 0;
     program->failed_stage = COVEY_PROGRAM_USER;
     if (geteuid() == 0 || program->user != geteuid() || program->group != getegid()) {
         if (syscall(SYS_setgroups, program->group_count, program->groups) != 0) fail(program, errno);
@@ -91,16 +105,31 @@ static int child(void *argument) {
         if (syscall(SYS_setresuid, program->user, program->user, program->user) != 0) fail(program, errno);
     }
     program->failed_stage = COVEY_PROGRAM_FOLDER;
-    if (chdir(program->folder) != 0) fail(program, errno);
+    if (!entered && chdir(program->folder) != 0) fail(program, errno);
     program->failed_stage = COVEY_PROGRAM_EXEC;
     unblock_signals();
     int failure = ENOENT;
-    for (const char *const *path = program->candidates; *path != NULL; path++) {
+    for (char *const *path = program->candidates; *path != NULL; path++) {
         execve(*path, program->arguments, program->environment);
         if (errno != ENOENT && errno != ENOTDIR) failure = errno;
         if (errno != ENOENT && errno != ENOTDIR && errno != EACCES) break;
     }
     fail(program, failure);
+}
+
+// A process cannot change its own PID namespace, only that of the children it creates.
+static pid_t clone_child(struct covey_program *program, char *stack, int *pidfd) {
+    int flags = CLONE_VM | CLONE_VFORK | CLONE_PIDFD | SIGCHLD;
+    if (program->creates_namespace) flags |= CLONE_NEWPID | CLONE_NEWNS;
+    if (program->namespace_pidfd < 0) return clone(child, stack, flags, program, pidfd);
+    int own = open("/proc/self/ns/pid", O_RDONLY | O_CLOEXEC);
+    if (own < 0) return -1;
+    pid_t pid = setns(program->namespace_pidfd, CLONE_NEWPID) == 0 ? clone(child, stack, flags, program, pidfd) : -1;
+    int failure = errno;
+    setns(own, CLONE_NEWPID);
+    close(own);
+    errno = failure;
+    return pid;
 }
 
 pid_t covey_guest_spawn(struct covey_program *program, int *pidfd) {
@@ -112,7 +141,7 @@ pid_t covey_guest_spawn(struct covey_program *program, int *pidfd) {
     sigfillset(&all);
     sigprocmask(SIG_SETMASK, &all, &before);
     *pidfd = -1;
-    pid_t pid = clone(child, stack + STACK_BYTES, CLONE_VM | CLONE_VFORK | CLONE_PIDFD | SIGCHLD, program, pidfd);
+    pid_t pid = clone_child(program, stack + STACK_BYTES, pidfd);
     int failure = errno;
     sigprocmask(SIG_SETMASK, &before, NULL);
     munmap(stack, STACK_BYTES);
@@ -162,6 +191,35 @@ pid_t covey_next_ended_child(void) {
     return information.si_pid;
 }
 
+int covey_has_children(void) {
+    siginfo_t information;
+    return waitid(P_ALL, 0, &information, WEXITED | WNOHANG | WNOWAIT) == 0;
+}
+
+void covey_namespace_init(void) {
+    sigset_t forwarded;
+    sigfillset(&forwarded);
+    sigdelset(&forwarded, SIGCHLD);
+    sigprocmask(SIG_SETMASK, &forwarded, NULL);
+    prctl(PR_SET_NAME, "covey-init");
+    // From here on the kernel reaps orphans; the loop takes those that exited earlier.
+    signal(SIGCHLD, SIG_IGN);
+    while (waitpid(-1, NULL, WNOHANG) > 0) continue;
+    for (;;) {
+        int number = sigwaitinfo(&forwarded, NULL);
+        if (number > 0) kill(2, number);
+    }
+}
+
+int covey_show_environment(const uint8_t *block, size_t count) {
+    uint8_t *copy = mmap(NULL, count + 1, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    if (copy == MAP_FAILED) return -1;
+    memcpy(copy, block, count);
+    // The start may never lie behind the end, and the copy is below the stack that holds the original.
+    if (prctl(PR_SET_MM, PR_SET_MM_ENV_START, copy, 0ul, 0ul) != 0) return -1;
+    return prctl(PR_SET_MM, PR_SET_MM_ENV_END, copy + count, 0ul, 0ul);
+}
+
 int covey_unmount(const char *target, int flags) { return umount2(target, flags); }
 
 int covey_mount(const char *source, const char *target, const char *type, unsigned long flags, const char *data) {
@@ -193,9 +251,11 @@ int covey_first_realtime_signal(void) { return SIGRTMIN; }
 
 void covey_ignore_broken_pipes(void) { signal(SIGPIPE, SIG_IGN); }
 
-void covey_raise_descriptor_limit(void) {
-    struct rlimit limit = {.rlim_cur = 524288, .rlim_max = 524288};
-    setrlimit(RLIMIT_NOFILE, &limit);
+void covey_raise_limits(void) {
+    struct rlimit descriptors = {.rlim_cur = 1048576, .rlim_max = 1048576};
+    setrlimit(RLIMIT_NOFILE, &descriptors);
+    struct rlimit processes = {.rlim_cur = RLIM_INFINITY, .rlim_max = RLIM_INFINITY};
+    setrlimit(RLIMIT_NPROC, &processes);
 }
 
 pid_t covey_fork(void) { return fork(); }
@@ -218,7 +278,7 @@ int covey_become(const char *path, char *const *arguments, char *const *environm
     }
     default_signals();
     unblock_signals();
-    usual_descriptor_limit();
+    lower_descriptor_limit(1024);
     return execve(path, arguments, environment);
 }
 

@@ -64,6 +64,10 @@ package struct MachineRequest: Hashable, Sendable {
     package var protected = false
     /// How it is found out whether it is well.
     package var health: HealthCheck?
+    /// Changes or removes the image's health check, which the VM gets if ``health`` is nil.
+    package var imageHealth: HealthChange?
+    /// How its processes are run; nil is as the image says.
+    package var runtime: RuntimeOptions?
     /// How long after it was made it is deleted; nil is never.
     package var ttl: Duration?
     /// After how long without use it is stopped; nil is never.
@@ -106,6 +110,8 @@ extension Covey_V1_CreateVirtualMachineRequest {
         environment = model.environment
         files = model.files.map { Covey_V1_MachineFile($0) }
         sshKeys = model.sshKeys
+        if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
+        if let change = model.imageHealth { imageHealth = Covey_V1_HealthChange(change) }
         removeWhenStopped = model.removeWhenStopped
         ready = model.ready.wire
         if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
@@ -152,6 +158,8 @@ extension MachineRequest {
             return file
         }
         sshKeys = message.sshKeys
+        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasImageHealth { imageHealth = try HealthChange(message.imageHealth) }
         removeWhenStopped = message.removeWhenStopped
         ready = try ReadyCheck.optional(message.ready, "ready")
         if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "ready_probe") }

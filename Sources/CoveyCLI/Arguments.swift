@@ -132,23 +132,10 @@ struct FileArgument: ExpressibleByArgument, Hashable, Sendable {
 
 /// A signal by name or number: `TERM`, `SIGTERM`, `15`.
 struct SignalArgument: ExpressibleByArgument, Sendable {
-    /// The signals of Linux on every architecture that Covey knows (signal(7)).
-    private static let names: [String: Int32] = [
-        "HUP": 1, "INT": 2, "QUIT": 3, "ILL": 4, "TRAP": 5, "ABRT": 6, "BUS": 7, "FPE": 8, "KILL": 9, "USR1": 10,
-        "SEGV": 11, "USR2": 12, "PIPE": 13, "ALRM": 14, "TERM": 15, "CHLD": 17, "CONT": 18, "STOP": 19, "TSTP": 20,
-        "TTIN": 21, "TTOU": 22, "WINCH": 28,
-    ]
-
     let number: Int32
 
     init?(argument: String) {
-        if let number = Int32(argument), (1...64).contains(number) {
-            self.number = number
-            return
-        }
-        var name = argument.uppercased()
-        if name.hasPrefix("SIG") { name.removeFirst(3) }
-        guard let number = SignalArgument.names[name] else { return nil }
+        guard let number = LinuxSignal.number(argument) else { return nil }
         self.number = number
     }
 }

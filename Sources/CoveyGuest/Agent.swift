@@ -11,15 +11,16 @@ package enum Agent {
     package static func main() -> Int32 {
         if CommandLine.arguments.count > 1, CommandLine.arguments[1] == GuestStreamRequest.copyProgram {
             covey_ignore_broken_pipes()
-            covey_raise_descriptor_limit()
+            covey_raise_limits()
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }
+        if CommandLine.arguments.dropFirst().first == MainProcess.initArgument, getpid() == 1 { covey_namespace_init() }
         guard getpid() == 1 else {
             agentLog("this program is a machine's first process and does nothing elsewhere")
             return 2
         }
         covey_ignore_broken_pipes()
-        covey_raise_descriptor_limit()
+        covey_raise_limits()
         let boot = MachineBoot.run()
         let hello = GuestHello(
             abilities: abilities, agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID,
@@ -50,7 +51,7 @@ package enum Agent {
     private static let abilities: GuestAbilities = [
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
-        .plugging, .fork,
+        .plugging, .fork, .runtime,
     ]
 
     private static func serve(_ hello: GuestHello, besideInit: GuestConfiguration?) throws(SystemError) {

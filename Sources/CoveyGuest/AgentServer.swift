@@ -28,7 +28,7 @@ package final class AgentServer {
     private var lastServed = 0
     private var goingDown: GuestShutdown?
     private var mainTaken: (() -> Void)?
-    private var programsEnded: (() -> Void)?
+    private(set) var stopping: StopSequence?
     private var inputCredits: [UInt32: UInt64] = [:]
     private var readiness: Readiness?
     private lazy var health = HealthWatch(loop: loop) { [weak self] in self?.tell($0) }
@@ -58,6 +58,7 @@ package final class AgentServer {
             self.hello.hostname = configured.hostname
         }
         self.link = try AgentLink(link, loop: loop)
+        watchMemory(configured?.memory)
     }
 
     /// Begins to serve.
@@ -66,9 +67,7 @@ package final class AgentServer {
         link.onGone = { [weak self] in self?.sessionGone() }
         link.onDrained = { [weak self] in self?.pump() }
         streams.onOutput = { [weak self] in self?.pump() }
-        cutOff.onEnded = { [weak self] in
-            if let self, !self.programsRun { self.programsEnded?() }
-        }
+        cutOff.onEnded = { [weak self] in self?.stopping?.advance() }
         streams.onCredit = { [weak self] channel, credit in
             guard let self else { return }
             self.send(self.session.inputCredit(channel: channel, upTo: credit))
@@ -111,6 +110,7 @@ package final class AgentServer {
             send(session.hello(hello))
             readiness?.repeatProblem()
             health.repeatVerdict()
+            defaults.oomKills?.report()
         case .request(let number, let request): answer(number, request)
         case .input(let channel, let offset, let bytes):
             if let stream = streams[channel] {
@@ -316,6 +316,7 @@ package final class AgentServer {
         if let problem = hello.problem { throw problem }
         if hello.configured { return .already }
         defaults = ProgramDefaults(configuration, resetsOOMScore: try duties.configure(configuration))
+        watchMemory(configuration.memory)
         hello.configured = true
         hello.hostname = configuration.hostname
         loop.post { self.tell(.configured) }
@@ -333,6 +334,13 @@ package final class AgentServer {
         return .done
     }
 
+    private func watchMemory(_ memory: ByteCount?) {
+        guard let memory else { return }
+        do throws(SystemError) {
+            defaults.oomKills = try OOMWatch(memory: memory, loop: loop) { [weak self] in self?.tell($0) }
+        } catch { agentLog("OOM kills will not be reported: \(error)") }
+    }
+
     /// The image's init has started all that it was to start.
     package func initIsReady() { readiness?.reached() }
 
@@ -347,9 +355,13 @@ package final class AgentServer {
                 .exhausted, "the machine runs \(AgentServer.mostExecs) programs for its host already",
                 remedy: "end some of them (covey exec ls)")
         }
+        let main = request.id == mainExecID ? defaults.main : nil
         let exec =
-            try request.shell.map { shell throws(CoveyError) in try serve(shell, request) }
-            ?? Exec(request, defaults, loop: loop)
+            if let shell = request.shell {
+                try Exec.serving(shell, request, beside: execs.values, defaults, loop: loop)
+            } else {
+                Exec(request, defaults, loop: loop) { main?.release() }
+            }
         execs[request.id] = exec
         order.append(request.id)
         exec.onOutput = { [weak self] in self?.pump() }
@@ -362,20 +374,6 @@ package final class AgentServer {
             self.ended(exec)
         }
         exec.begin()
-    }
-
-    /// An ssh server for one connection.
-    private func serve(_ shell: GuestShell, _ request: GuestExecRequest) throws(CoveyError) -> Exec {
-        guard execs.values.count(where: { $0.request.shell != nil && $0.exit == nil }) < ShellServer.most else {
-            throw CoveyError(
-                .exhausted, "the machine serves \(ShellServer.most) connections of ssh already",
-                remedy: "end some of them, or let sessions share one (ControlMaster of ssh_config)")
-        }
-        let server = ShellServer(id: request.id, shell: shell, environment: defaults.environment)
-        var prepared = request
-        prepared.program = try server.prepare()
-        // Of the image's environment nothing reaches sshd itself.
-        return Exec(prepared, ProgramDefaults(resetsOOMScore: defaults.resetsOOMScore), loop: loop) { server.finish() }
     }
 
     private func attach(_ id: String, _ attachment: GuestAttachment) throws(CoveyError) -> GuestReply.Attached {
@@ -430,7 +428,7 @@ package final class AgentServer {
         let ended = order.filter { execs[$0]?.exit != nil && $0 != mainExecID }
         if ended.count > AgentServer.mostEnded { forget(ended[0]) }
         if goingDown != nil {
-            if !programsRun { programsEnded?() }
+            stopping?.advance()
         } else if exec.request.id == mainExecID {
             mainTaken = { self.shutDown(.powerOff, grace: .seconds(2), reason: "program ended") }
             powerOffWhenIgnored(patience: 2)
@@ -447,7 +445,8 @@ package final class AgentServer {
         }
     }
 
-    private var programsRun: Bool { (execs.values + cutOff.all).contains { $0.exit == nil } }
+    /// The VM's command; nil if it has none.
+    var command: Exec? { execs[mainExecID] }
 
     /// Runs `body` once the host has acknowledged the main program's end, at most after `limit`.
     private func awaitMainTaken(_ limit: Duration, _ body: @escaping () -> Void) {
@@ -468,10 +467,10 @@ package final class AgentServer {
             loop.after(grace) { self.finish(how) }
             return
         }
-        programsEnded = loop.once(after: grace) {
-            self.awaitMainTaken(self.isHeard ? .seconds(2) : .zero) { self.finish(how) }
-        }
-        if !programsRun { programsEnded?() }
+        stopping = StopSequence(
+            duties: duties, running: { (self.execs.values + self.cutOff.all).filter { $0.exit == nil } },
+            done: { self.awaitMainTaken(self.isHeard ? .seconds(2) : .zero) { self.finish(how) } })
+        stopping?.begin(signal: defaults.stopSignal, grace: grace, loop: loop)
     }
 
     /// The machine goes down by itself: tells the host.

@@ -52,6 +52,8 @@ final class Exec {
     var onEnd: () -> Void = {}
 
     private let cleanUp: (() -> Void)?
+    private let oomKills: OOMWatch?
+    private let startedAt = ContinuousClock.now
 
     /// Starts a program, or records why it could not be. `cleanUp` is called when its process has ended.
     init(
@@ -60,6 +62,7 @@ final class Exec {
         self.request = request
         self.loop = loop
         self.cleanUp = cleanUp
+        oomKills = defaults.oomKills
         do throws(LaunchFailure) {
             let launched = try launch(request, defaults)
             pid = launched.pid
@@ -334,6 +337,11 @@ final class Exec {
         if kill(-pid, number) != 0 && errno != ESRCH { throw SystemError("kill", "exec \(request.id)") }
     }
 
+    /// Sends a signal to the process alone.
+    func signalProcess(_ number: Int32) {
+        if let pid, processExit == nil { _ = kill(pid, number) }
+    }
+
     /// Ends an ssh server whose client has gone, and tells its sessions; what was put aside (nohup) goes on.
     private func hangUp() {
         guard request.shell != nil, let pid, processExit == nil else { return }
@@ -361,7 +369,8 @@ final class Exec {
         var signal: Int32 = 0
         let reaped = covey_guest_reap(pid, &code, &signal)
         guard reaped != 0 else { return }
-        processExit = reaped < 0 ? .exited(255) : signal != 0 ? .signalled(signal) : .exited(code)
+        let status: GuestExit = reaped < 0 ? .exited(255) : signal != 0 ? .signalled(signal) : .exited(code)
+        processExit = oomKills?.explain(status, of: pid, startedAt: startedAt) ?? status
         if let pidfd {
             loop.remove(pidfd)
             close(pidfd)

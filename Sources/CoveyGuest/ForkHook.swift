@@ -23,7 +23,7 @@ final class ForkHook {
     ) {
         self.loop = loop
         self.copy = copy
-        self.defaults = ProgramDefaults(resetsOOMScore: defaults.resetsOOMScore)
+        self.defaults = defaults.bare
         self.done = done
         left = ForkHook.programs(in: folder)[...]
         timer = loop.after(limit) { [weak self] in self?.giveUp("\(folder) took longer than \(limit.text)") }
@@ -85,7 +85,7 @@ final class ForkHook {
         case .exited(0): break
         case .exited(let code): agentLog("\(path) ended with exit code \(code)")
         case .signalled(let signal): agentLog("\(path) was ended by signal \(signal)")
-        case .notStarted(_, let message): agentLog(message)
+        case .notStarted(_, let message), .outOfMemory(_, let message): agentLog(message)
         }
     }
 

@@ -77,6 +77,9 @@ final class HealthWatch {
             verdict = health
             tell(.health(health))
         }
-        pause = loop.after(.milliseconds(probe.periodMilliseconds)) { [weak self] in self?.ask() }
+        // A service that is still starting is checked more often, so that a long period does not delay "healthy".
+        let isStarting = verdict == nil && began.duration(to: .now) < .milliseconds(probe.startPeriodMilliseconds)
+        let period = isStarting ? min(probe.periodMilliseconds, 5000) : probe.periodMilliseconds
+        pause = loop.after(.milliseconds(period)) { [weak self] in self?.ask() }
     }
 }

@@ -10,6 +10,14 @@ struct ProgramDefaults {
     var folder: String?
     var user: String?
     var resetsOOMScore = false
+    var limits: [ResourceLimit] = []
+    var stopSignal = SIGTERM
+    /// Starts the VM's command, and knows the namespace that other processes join; nil unless the agent is the init.
+    var main: MainProcess?
+    var oomKills: OOMWatch?
+
+    /// The same limits and namespace, without the image's environment, user and directory.
+    var bare: ProgramDefaults { ProgramDefaults(resetsOOMScore: resetsOOMScore, limits: limits, main: main) }
 }
 
 extension ProgramDefaults {
@@ -18,8 +26,12 @@ extension ProgramDefaults {
         let trusted = configuration.certificates.isEmpty ? [:] : TrustedCertificates.environment
         environment = trusted.merging(configuration.image.environment) { $1 }
             .merging(configuration.environment) { $1 }
-        folder = configuration.image.workingDirectory
-        user = configuration.image.user
+        let runtime = configuration.runtime ?? RuntimeOptions()
+        folder = runtime.workingDirectory ?? configuration.image.workingDirectory
+        user = runtime.user ?? configuration.image.user
+        limits = runtime.ulimits
+        stopSignal = (runtime.stopSignal ?? configuration.image.stopSignal).flatMap(LinuxSignal.number) ?? SIGTERM
+        if case .program = configuration.purpose, getpid() == 1 { main = MainProcess(noInit: runtime.noInit) }
         self.resetsOOMScore = resetsOOMScore
     }
 }
@@ -57,6 +69,7 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }
     if environment["HOME"] == nil { environment["HOME"] = identity.home }
+    if environment["HOSTNAME"] == nil { environment["HOSTNAME"] = currentHostname() }
     if environment["TERM"] == nil && program.terminal { environment["TERM"] = "xterm" }
     let candidates =
         name.contains("/")
@@ -64,56 +77,28 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
         : (environment["PATH"] ?? "")[...].parts(58).map { "\($0)/\(name)" } + ["\(toolPrograms)/\(name)"]
     let descriptors = try openDescriptors(request, owner: identity)
     defer { for descriptor in Set(descriptors.theirs) { close(descriptor) } }
-    var pidfd: Int32 = -1
-    var result = covey_program()
-    let pid = withStrings(candidates) { candidates in
-        withStrings(program.arguments) { arguments in
-            withStrings(environment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }) { environment in
-                (program.workingDirectory ?? defaults.folder ?? "/").withCString { folder in
-                    identity.groups.withUnsafeBufferPointer { groups in
-                        candidates.withMemoryRebound(to: UnsafePointer<CChar>?.self, capacity: 1) { candidates in
-                            result.candidates = UnsafePointer(candidates)
-                            result.arguments = UnsafePointer(arguments)
-                            result.environment = UnsafePointer(environment)
-                            result.folder = folder
-                            result.user = identity.user
-                            result.group = identity.group
-                            result.groups = groups.baseAddress
-                            result.group_count = groups.count
-                            result.descriptors = (descriptors.theirs[0], descriptors.theirs[1], descriptors.theirs[2])
-                            result.controls_terminal = program.terminal ? 1 : 0
-                            result.resets_oom_score = defaults.resetsOOMScore ? 1 : 0
-                            return covey_guest_spawn(&result, &pidfd)
-                        }
-                    }
-                }
-            }
-        }
-    }
-    guard pid > 0 else {
-        let failure = errno
+    let spawn = Spawn(
+        candidates: candidates, arguments: program.arguments,
+        environment: environment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" },
+        directory: program.workingDirectory ?? defaults.folder ?? "/", identity: identity,
+        descriptors: descriptors.theirs, controlsTerminal: program.terminal, resetsOOMScore: defaults.resetsOOMScore,
+        limits: defaults.limits, namespace: defaults.main?.namespace)
+    do throws(LaunchFailure) {
+        let started =
+            if request.id == mainExecID, let main = defaults.main { try main.start(spawn) } else { try spawn.start() }
+        return LaunchedProgram(
+            pid: started.pid, pidfd: started.pidfd, input: descriptors.input, output: descriptors.output,
+            error: descriptors.error)
+    } catch {
         for descriptor in Set(descriptors.ours) { close(descriptor) }
-        throw explain(result.failed_stage, failure, program, defaults)
+        throw error
     }
-    return LaunchedProgram(
-        pid: pid, pidfd: pidfd, input: descriptors.input, output: descriptors.output, error: descriptors.error)
 }
 
-private func explain(
-    _ stage: Int32, _ failure: Int32, _ program: Program, _ defaults: ProgramDefaults
-) -> LaunchFailure {
-    let reason = String(cString: strerror(failure))
-    switch Int(stage) {
-    case COVEY_PROGRAM_EXEC:
-        let name = program.arguments.first ?? ""
-        if failure == ENOENT || failure == ENOTDIR { return LaunchFailure(127, "\(name): not found in the machine") }
-        return LaunchFailure(126, "\(name) cannot be executed: \(reason)")
-    case COVEY_PROGRAM_FOLDER:
-        return LaunchFailure(125, "folder \(program.workingDirectory ?? defaults.folder ?? "/"): \(reason)")
-    case COVEY_PROGRAM_USER: return LaunchFailure(125, "user \(program.user ?? defaults.user ?? "root"): \(reason)")
-    case COVEY_PROGRAM_TERMINAL: return LaunchFailure(125, "terminal: \(reason)")
-    case _: return LaunchFailure(125, "the machine could not start a process: \(reason)")
-    }
+private func currentHostname() -> String {
+    var system = utsname()
+    _ = uname(&system)
+    return withUnsafeBytes(of: system.nodename) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
 }
 
 private struct Descriptors {
@@ -153,6 +138,11 @@ private func openDescriptors(
         let output = try outputPipe(&result)
         result.output = output
         result.error = try outputPipe(&result)
+        // Opening /dev/stdout checks the pipe's permissions, also after an entrypoint has switched to another user.
+        for pipe in result.ours {
+            _ = fchown(pipe, owner.user, owner.group)
+            _ = fchmod(pipe, 0o666)
+        }
         return result
     } catch {
         for descriptor in Set(result.theirs + result.ours) where descriptor >= 0 { close(descriptor) }

@@ -63,7 +63,8 @@ package struct MachineBoot {
         return try openFile(path, [.readWrite, .nonBlocking])
     }
 
-    private static func openConsole() {
+    /// Connects the standard streams to the console.
+    static func openConsole() {
         let console = open("/dev/console", O_RDWR | O_NOCTTY)
         guard console >= 0 else { return }
         for descriptor in Int32(0)...2 where descriptor != console { dup2(console, descriptor) }
@@ -140,6 +141,7 @@ package struct MachineBoot {
         attempt { () throws(SystemError) in try PluggedDisks.keep(drivers) }
         attempt { () throws(SystemError) in try mountTools() }
         MachineDisks.nameDevices()
+        StandardDevices.create()
     }
 
     private static func mountTools() throws(SystemError) {

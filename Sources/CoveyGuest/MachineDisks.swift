@@ -7,27 +7,28 @@ internal import Glibc
 /// The disks of a machine beside its root: their names, and where they are seen. It remembers nothing: the kernel knows
 /// what is mounted.
 enum MachineDisks {
-    /// Mounts disks, those nearer to the root first; what is mounted already stays.
+    /// Mounts a disk, unless it is mounted already, and seeds it if it is new.
     /// Errors: what could not be put where, and why.
-    static func mount(_ mounts: [GuestMount]) throws(CoveyError) {
-        for mount in mounts.sorted(by: { ($0.path.utf8.count, $0.path) < ($1.path.utf8.count, $1.path) }) {
-            do throws(SystemError) {
-                try put(mount)
-            } catch  where mount.content == .share {
-                throw CoveyError(
-                    error.isErrno(ENODEV) ? .unsupported : .failure,
-                    "the shared folder could not be mounted at \(mount.path): \(error)",
-                    remedy: error.isErrno(ENODEV)
-                        ? "the machine's kernel has no virtiofs; choose one that has (covey kernel inspect)"
-                        : "look at the machine's console (covey logs --console)")
-            } catch {
-                throw CoveyError(
-                    .failure, "the disk \(mount.serial) could not be put at \(mount.path): \(error)",
-                    remedy: error.isErrno(EROFS)
-                        ? "it was not unmounted in order; attach it to a machine that may write, and start that once"
-                        : "look at the machine's console (covey logs --console)")
-            }
+    static func mount(_ requested: GuestMount) throws(CoveyError) {
+        let mount = requested.resolved
+        do throws(SystemError) {
+            try put(mount)
+        } catch  where mount.content == .share {
+            throw CoveyError(
+                error.isErrno(ENODEV) ? .unsupported : .failure,
+                "the shared folder could not be mounted at \(mount.path): \(error)",
+                remedy: error.isErrno(ENODEV)
+                    ? "the machine's kernel has no virtiofs; choose one that has (covey kernel inspect)"
+                    : "look at the machine's console (covey logs --console)")
+        } catch {
+            throw CoveyError(
+                .failure, "the disk \(mount.serial) could not be put at \(mount.path): \(error)",
+                remedy: error.isErrno(EROFS)
+                    ? "it was not unmounted in order; attach it to a machine that may write, and start that once"
+                    : "look at the machine's console (covey logs --console)")
         }
+        guard mount.content == .ext4, !mount.readOnly else { return }
+        try VolumeSeed(path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial).run()
     }
 
     private static func put(_ mount: GuestMount) throws(SystemError) {
@@ -43,12 +44,16 @@ enum MachineDisks {
             if mounts.split(separator: "\n").contains(where: { $0.hasPrefix(line) }) { return }
             try makeFolder(mount.path, mode: 0o755)
             let flags = COVEY_MOUNT_NO_DEV | (mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0)
-            try mountFileSystem(mount.serial, "virtiofs", mount.path, flags)
+            try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
+                try mountFileSystem(mount.serial, "virtiofs", mount.path, flags)
+            }
         case .ext4:
             let device = try MachineBoot.awaitDisk(mount.serial)
             if mounted().contains(where: { $0.device == device && $0.path == mount.path }) { return }
             try makeFolder(mount.path, mode: 0o755)
-            try mountFileSystem(device, "ext4", mount.path, mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0)
+            try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
+                try mountFileSystem(device, "ext4", mount.path, mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0)
+            }
             guard !mount.readOnly else { return }
             attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: mount.path) }
         }
@@ -113,5 +118,14 @@ enum MachineDisks {
                 if !fileExists(name) { try check("symlink", name) { symlink("../../\(disk)", name) } }
             }
         }
+    }
+}
+
+extension GuestMount {
+    /// The same mount at the path that the kernel lists it under. A raw disk's path is itself a link, and stays.
+    var resolved: GuestMount {
+        var mount = self
+        if content != .raw { mount.path = resolvedPath(path) }
+        return mount
     }
 }

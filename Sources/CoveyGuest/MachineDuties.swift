@@ -22,9 +22,12 @@ package protocol MachineDuties: AnyObject {
     func letGo(sharesMemory: Bool)
     /// Changes the network, and the host name where one is given. Errors: what failed.
     func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError)
-    /// Asks everything in the machine to end. Returns whether the agent itself ends the machine; an image's init does
-    /// so on its own.
+    /// Asks the image's init to shut down. Returns true if there is none to ask, and the agent must do it.
     func beginShutdown(_ how: GuestShutdown) -> Bool
+    /// Sends a signal to every other process, if the agent is the init.
+    func signalAll(_ signal: Int32)
+    /// Whether the agent is the init and other processes exist.
+    var hasProcesses: Bool { get }
     /// Ends the machine at once.
     func end(_ how: GuestShutdown)
 }
@@ -32,5 +35,8 @@ package protocol MachineDuties: AnyObject {
 /// Writes a line to the console.
 func agentLog(_ message: String) {
     let line = Array("covey-guest: \(message)\n".utf8)
-    _ = line.withUnsafeBytes { write(2, $0.baseAddress, $0.count) }
+    // PID 1's standard error may be the command's log.
+    let console = getpid() == 1 ? open("/dev/console", O_WRONLY | O_NOCTTY | O_CLOEXEC) : -1
+    _ = line.withUnsafeBytes { write(console >= 0 ? console : 2, $0.baseAddress, $0.count) }
+    if console >= 0 { close(console) }
 }

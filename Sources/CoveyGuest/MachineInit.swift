@@ -38,7 +38,8 @@ package final class MachineInit: MachineDuties {
     package func begin() throws(SystemError) {
         let first = covey_first_realtime_signal()
         let numbers = [
-            SIGCHLD, SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGHUP, SIGPWR, first + 3, first + 4, first + 5,
+            SIGCHLD, SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGHUP, SIGQUIT, SIGWINCH, SIGPWR, first + 3, first + 4,
+            first + 5,
         ]
         signals = try check("signalfd") { covey_signal_descriptor(numbers, numbers.count) }
         if getpid() == 1, KernelArguments.own.endsByReset {
@@ -55,14 +56,16 @@ package final class MachineInit: MachineDuties {
         let first = covey_first_realtime_signal()
         while case let number = covey_next_signal(signals), number > 0 {
             switch number {
-            case SIGCHLD: reapAll()
+            case SIGCHLD:
+                reapAll()
+                server?.stopping?.advance()
             case _ where role == .besideInit: if number == SIGTERM { server?.announce(.goingDown) }
             case SIGINT where KernelArguments.own.endsByReset:
                 server?.shutDown(.powerOff, grace: .seconds(5), reason: "power button")
             case SIGTERM, SIGINT, first + 5: server?.shutDown(.reboot, grace: .seconds(5), reason: "guest")
             case SIGUSR1, SIGUSR2, SIGPWR, first + 3, first + 4:
                 server?.shutDown(.powerOff, grace: .seconds(5), reason: "guest")
-            case _: break
+            case _: server?.command?.signalProcess(number)
             }
         }
     }
@@ -86,17 +89,20 @@ package final class MachineInit: MachineDuties {
                 remedy: "choose a program to run instead")
         }
         if let identity = configuration.identity { try MachineIdentity.renew(identity) }
-        try MachineDisks.mount(configuration.mounts)
         if let clock = configuration.clock { try setClock(clock) }
+        let hasInit = if case .imageInit = configuration.purpose { true } else { false }
+        try MountLayout.build(configuration, hasInit: hasInit)
+        makeWorkingDirectories(configuration)
         attempt(MachineNetwork.loopback)
         try change(configuration.network, hostname: configuration.hostname)
         TrustedCertificates.install(configuration.certificates)
+        if !hasInit { KernelParameters.setContainerDefaults() }
+        try KernelParameters.set(configuration.runtime?.sysctls ?? [:])
         // The machine's purpose does not wait for it; an agent beside an init goes on with this loop.
         loop.after(.seconds(1)) { [weak self] in self?.tellFreeMemory() }
         switch configuration.purpose {
         case .program, .idle:
             role = .plain
-            mountForPlain()
             try GivenFiles.write(configuration.files)
             return false
         case .imageInit(let path):
@@ -165,17 +171,12 @@ package final class MachineInit: MachineDuties {
         loop.after(.seconds(3)) { [weak self] in self?.tellFreeMemory(looks: looks - 1) }
     }
 
-    private func mountForPlain() {
-        let quiet = COVEY_MOUNT_NO_SUID | COVEY_MOUNT_NO_DEV
-        let mounts: [(String, String, UInt, String?)] = [
-            ("tmpfs", "/tmp", quiet, "mode=1777"), ("tmpfs", "/dev/shm", quiet, "mode=1777"),
-            ("cgroup2", "/sys/fs/cgroup", quiet | COVEY_MOUNT_NO_EXEC, nil),
-        ]
-        for (type, path, flags, data) in mounts {
-            attempt { () throws(SystemError) in
-                if !path.hasPrefix("/sys") { try makeFolder(path, mode: 0o755) }
-                try mountFileSystem(type, type, path, flags, data)
-            }
+    /// Creates the working directories of the image and the command. A failure shows when a process starts there.
+    private func makeWorkingDirectories(_ configuration: GuestConfiguration) {
+        var paths = [configuration.runtime?.workingDirectory ?? configuration.image.workingDirectory]
+        if case .program(let program) = configuration.purpose { paths.append(program.workingDirectory) }
+        for case let path? in paths {
+            attempt { () throws(SystemError) in try makeFolder(resolvedPath(path), mode: 0o755) }
         }
     }
 
@@ -287,16 +288,17 @@ package final class MachineInit: MachineDuties {
 
     package func beginShutdown(_ how: GuestShutdown) -> Bool {
         switch role {
-        case .waiting: return true
-        case .plain:
-            _ = kill(-1, SIGTERM)
-            _ = kill(-1, SIGHUP)
-            _ = kill(-1, SIGCONT)
-            return true
+        case .waiting, .plain: return true
         // What was announced stands.
         case .besideInit: return !askInit(KernelArguments.own.endsByReset ? .reboot : how)
         }
     }
+
+    package func signalAll(_ signal: Int32) {
+        if role == .plain { _ = kill(-1, signal) }
+    }
+
+    package var hasProcesses: Bool { role == .plain && covey_has_children() != 0 }
 
     /// Asks the image's init in its own way. Returns false where none is known.
     private func askInit(_ how: GuestShutdown) -> Bool {

@@ -84,11 +84,12 @@ extension MachineDisks {
             throw CoveyError(.unavailable, "the guest does not see disk \(disk.serial) yet")
         }
         nameDevices()
-        try mount([disk])
+        try mount(disk)
     }
 
     /// Lets go of a disk, which may be unplugged then. Errors: ``ErrorCode/conflict`` where it is in use, and stays.
-    static func release(_ disk: GuestMount) throws(CoveyError) {
+    static func release(_ requested: GuestMount) throws(CoveyError) {
+        let disk = requested.resolved
         guard let name = self.disk(disk.serial) else { return }
         let device = "/dev/\(name)"
         var isUnmounted = false
@@ -111,7 +112,7 @@ extension MachineDisks {
         let isHeldElsewhere = held < 0 && errno == EBUSY
         if held >= 0 { close(held) }
         if isHeldElsewhere {
-            if isUnmounted { try mount([disk]) }
+            if isUnmounted { try mount(disk) }
             throw CoveyError(
                 .conflict, "the disk at \(disk.path) is in use in another place of the machine",
                 remedy: "unmount it there (findmnt -S \(device))")

@@ -93,7 +93,7 @@ final class ProbeAttempt {
         case .exited(0): nil
         case .exited(let code): "exit code \(code)"
         case .signalled(let signal): "ended by signal \(signal)"
-        case .notStarted(_, let message): message
+        case .notStarted(_, let message), .outOfMemory(_, let message): message
         }
     }
 

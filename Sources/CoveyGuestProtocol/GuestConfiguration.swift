@@ -50,6 +50,10 @@ package struct GuestConfiguration: Hashable, Sendable {
     package var identity: String?
     /// Files to be written before the machine's purpose begins; only for agents with ``GuestAbilities/files``.
     package var files: [MachineFile]
+    /// How processes are run; nil is as the image says. Only for agents with ``GuestAbilities/runtime``.
+    package var runtime: RuntimeOptions?
+    /// The VM's memory, named in reports of OOM kills; nil asks for no reports.
+    package var memory: ByteCount?
 
     /// Makes a configuration.
     package init(
@@ -57,7 +61,8 @@ package struct GuestConfiguration: Hashable, Sendable {
         environment: [String: String] = [:], image: ImageConfiguration = ImageConfiguration(),
         terminalSize: GuestTerminalSize = GuestTerminalSize(), overflow: GuestOverflow = .blockWhileAttached,
         mounts: [GuestMount] = [], network: GuestNetwork? = nil, certificates: [String] = [],
-        readiness: GuestReadiness? = nil, identity: String? = nil, files: [MachineFile] = []
+        readiness: GuestReadiness? = nil, identity: String? = nil, files: [MachineFile] = [],
+        runtime: RuntimeOptions? = nil, memory: ByteCount? = nil
     ) {
         self.hostname = hostname
         self.clock = clock
@@ -72,6 +77,8 @@ package struct GuestConfiguration: Hashable, Sendable {
         self.readiness = readiness
         self.identity = identity
         self.files = files
+        self.runtime = runtime
+        self.memory = memory
     }
 }
 

@@ -69,13 +69,15 @@ package enum GuestExit: Hashable, Sendable {
     /// It never ran: 127 where the program was not found, 126 where it could not be executed, 125 for another reason
     /// (user, folder, limits).
     case notStarted(code: Int32, message: String)
+    /// It failed as the kernel killed it, or another process, for lack of memory.
+    case outOfMemory(code: Int32, message: String)
 
     /// The code that a shell gives: the exit code, 128 and the signal, or that of a program that never ran.
     package var code: Int32 {
         switch self {
         case .exited(let code): code
         case .signalled(let signal): 128 + signal
-        case .notStarted(let code, _): code
+        case .notStarted(let code, _), .outOfMemory(let code, _): code
         }
     }
 }

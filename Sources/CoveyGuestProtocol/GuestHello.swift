@@ -48,6 +48,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let fork = GuestAbilities(rawValue: 1 << 35)
     /// Asks a probe for as long as the machine runs, and says when what it comes to changes.
     package static let health = GuestAbilities(rawValue: 1 << 33)
+    /// Follows ``GuestConfiguration/runtime``, and kills its processes itself when a stop's grace period ends.
+    package static let runtime = GuestAbilities(rawValue: 1 << 36)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

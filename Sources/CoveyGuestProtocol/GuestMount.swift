@@ -10,6 +10,9 @@ package struct GuestMount: Hashable, Sendable {
         case share = 3
     }
 
+    /// The serial of a scratch disk.
+    package static let scratchSerial = "covey-scratch"
+
     /// The disk's serial, or the folder's tag.
     package var serial: String
     /// Where it is seen, absolute.

@@ -12,6 +12,8 @@ package enum GuestEvent: Hashable, Sendable {
     case notReady(String)
     /// What the probe that ``GuestRequest/setHealth(_:)`` named has come to, where that is new.
     case health(GuestHealth)
+    /// The kernel killed a process for lack of memory; the last such message is repeated in each session.
+    case outOfMemory(String)
     /// A program has ended; it is kept until it is acknowledged.
     case execEnded(id: String, GuestExit)
     /// The guest is about to reboot.

@@ -125,6 +125,9 @@ extension GuestEvent {
         case .health(let health):
             out.put(1, UInt64(9))
             health.encode(&out)
+        case .outOfMemory(let message):
+            out.put(1, UInt64(10))
+            out.put(4, message)
         case .ended: preconditionFailure("the end of a session is no message")
         }
         return out.bytes
@@ -145,6 +148,7 @@ extension GuestEvent {
         case 7: return .ready
         case 8: return .notReady(fields.plainText(4) ?? "")
         case 9: return .health(try GuestHealth(fields))
+        case 10: return .outOfMemory(fields.plainText(4) ?? "")
         case _: return nil
         }
     }

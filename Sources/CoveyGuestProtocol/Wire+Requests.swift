@@ -162,6 +162,8 @@ extension GuestConfiguration {
         if let network { out.put(11) { network.encode(&$0) } }
         for certificate in certificates { out.put(12, certificate) }
         out.put(60, identity)
+        if let runtime { out.put(61) { runtime.encode(&$0) } }
+        out.put(62, signed: memory?.bytes)
         switch readiness {
         case nil: break
         case .initSystem: out.put(13, UInt64(1))
@@ -197,6 +199,8 @@ extension GuestConfiguration {
         if let inner = try fields.message(11) { network = try GuestNetwork(inner) }
         certificates = fields.texts(12)
         identity = fields.text(60)
+        if let inner = try fields.message(61) { runtime = try RuntimeOptions(inner) }
+        if let bytes = try fields.signed(62) { memory = ByteCount(bytes) }
         switch try fields.number(13) {
         case 1: readiness = .initSystem
         case 2:

@@ -31,6 +31,7 @@ extension FieldWriter {
             $0.put(4, image.workingDirectory)
             $0.put(5, image.user)
             $0.put(6, image.initPath)
+            $0.put(7, image.stopSignal)
         }
     }
 
@@ -51,6 +52,11 @@ extension FieldWriter {
             case .signalled(let signal):
                 $0.put(1, UInt64(2))
                 $0.put(2, signed: Int64(signal))
+            case .outOfMemory(let code, let message):
+                // An older daemon reads a plain exit.
+                $0.put(1, UInt64(1))
+                $0.put(2, signed: Int64(code))
+                $0.put(4, message)
             case .notStarted(let code, let message):
                 $0.put(1, UInt64(3))
                 $0.put(2, signed: Int64(code))
@@ -99,9 +105,11 @@ extension FieldReader {
 
     func image(_ tag: UInt8) throws(FrameFault) -> ImageConfiguration {
         guard let fields = try message(tag) else { return ImageConfiguration() }
-        return ImageConfiguration(
+        var image = ImageConfiguration(
             entrypoint: fields.texts(1), command: fields.texts(2), environment: try fields.pairs(3),
             workingDirectory: fields.text(4), user: fields.text(5), initPath: fields.text(6))
+        image.stopSignal = fields.text(7)
+        return image
     }
 
     func terminalSize(_ tag: UInt8) throws(FrameFault) -> GuestTerminalSize {
@@ -114,7 +122,7 @@ extension FieldReader {
         guard let fields = try message(tag) else { return nil }
         let value = try fields.signed32(2) ?? 0
         switch try fields.number(1) {
-        case 1: return .exited(value)
+        case 1: return fields.plainText(4).map { .outOfMemory(code: value, message: $0) } ?? .exited(value)
         case 2: return .signalled(value)
         case 3: return .notStarted(code: value, message: fields.plainText(3) ?? "")
         case let kind: throw FrameFault("an exit of the unknown kind \(kind ?? 0)")

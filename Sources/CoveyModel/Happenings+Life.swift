@@ -19,6 +19,9 @@ extension MachineStatus {
         {
             found.append(Happening(.egressDenied, refused.message))
         }
+        if let kill = news(Condition.outOfMemory, since: old) {
+            found.append(Happening(.conditionChanged, kill.message, detail: kill.type))
+        }
         if let idle = news("Idle", since: old) { found.append(Happening(.idle, idle.message)) }
         return found
     }

@@ -106,6 +106,18 @@ package struct ImageConfiguration: Hashable, Codable, Sendable {
     package var initPath: String?
     /// What that init is; nil where it was not looked at.
     package var initSystem: InitSystem?
+    /// The signal that asks its command to stop, by name or number; nil is SIGTERM.
+    package var stopSignal: String?
+    /// The health check of VMs that name none.
+    package var healthCheck: Probe?
+    /// Directories that it declares as volumes. They stay on the root disk unless a volume is mounted there.
+    @EmptyWhenAbsent package var volumes: [String] = []
+    /// Ports that it declares, such as `80/tcp`. They are not published.
+    @EmptyWhenAbsent package var exposedPorts: [String] = []
+    /// The labels of its publisher; nil is none.
+    package var labels: [String: String]?
+    /// Fields that the image sets and that have no effect on a VM.
+    @EmptyWhenAbsent package var ignored: [String] = []
 
     /// Makes a configuration.
     package init(

@@ -36,6 +36,10 @@ extension MachineSpec {
                 .conflict, "vm \(name) has its scratch disk at \(mount.path)", remedy: "choose another path",
                 resource: machine)
         }
+        if runtime?.tmpfs.contains(where: { $0.path == mount.path }) == true {
+            throw CoveyError(
+                .conflict, "vm \(name) has a tmpfs at \(mount.path)", remedy: "choose another path", resource: machine)
+        }
         if let folder = shares.first(where: { $0.path == mount.path }) {
             throw CoveyError(
                 .conflict, "vm \(name) has the shared folder \(folder.hostPath) at \(mount.path)",

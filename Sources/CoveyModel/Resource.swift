@@ -59,6 +59,8 @@ package struct Condition: Hashable, Codable, Sendable {
 extension Condition {
     /// The type of what is said of a machine's shared folders: false while one is not served any more.
     package static let shares = "Shares"
+    /// True once the guest kernel has killed a process for lack of memory, until the next start.
+    package static let outOfMemory = "OutOfMemory"
 }
 
 extension [Condition] {

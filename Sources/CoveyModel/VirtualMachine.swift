@@ -139,7 +139,7 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var cpus: Int
     /// Memory.
     package var memory: ByteCount
-    /// Size of the root disk; nil is the image's.
+    /// Size of the root disk; nil is the default.
     package var disk: ByteCount?
     /// Volumes, in the order in which the machine sees them.
     @EmptyWhenAbsent package var volumes: [VolumeMount]
@@ -218,6 +218,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var pool: PoolID?
     /// The snapshots that are taken of it by themselves; nil is none.
     package var snapshots: SnapshotSchedule?
+    /// How its processes are run; nil is as the image says.
+    package var runtime: RuntimeOptions?
 
     /// Makes a spec with the defaults of `covey vm create`.
     package init(

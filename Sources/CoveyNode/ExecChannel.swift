@@ -75,7 +75,9 @@ package final class ExecChannel: Sendable {
             case .dropped(let which, let count):
                 try await append(.lost(Int64(count)), offset: ends[which] ?? 0)
             case .ended(let exit):
-                if case .notStarted(_, let message) = exit {
+                switch exit {
+                case .exited, .signalled: break
+                case .notStarted(_, let message), .outOfMemory(_, let message):
                     try await append(.error(Array("covey: \(message)\n".utf8)), offset: ends[.standardError] ?? 0)
                 }
                 try await finish(exit.code)

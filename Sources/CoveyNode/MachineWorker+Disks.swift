@@ -6,9 +6,6 @@ internal import CoveyVMM
 
 /// The disks of a machine beside its root: volumes and scratch.
 extension MachineWorker {
-    /// How a guest knows its scratch disk.
-    private static let scratchSerial = "covey-scratch"
-
     /// How a guest knows a volume: 20 bytes at most, the same in every machine.
     static func serial(_ id: VolumeID) -> String { "covey-vol-\(id.tail(10))" }
 
@@ -57,7 +54,7 @@ extension MachineWorker {
         guard let scratch = machine.spec.scratch else { return nil }
         let path = host.layout.scratch(id)
         try await host.volumes.makeScratch(at: path, size: scratch.size)
-        return DiskPlan(path: path, format: .raw, readOnly: false, serial: MachineWorker.scratchSerial)
+        return DiskPlan(path: path, format: .raw, readOnly: false, serial: GuestMount.scratchSerial)
     }
 
     /// A volume as a disk of a VMM. Errors: ``ErrorCode/conflict`` for one that has to be repaired first.
@@ -94,7 +91,7 @@ extension MachineWorker {
         if let scratch = machine.spec.scratch {
             mounts.append(
                 GuestMount(
-                    serial: MachineWorker.scratchSerial, path: scratch.path, content: .ext4, readOnly: false))
+                    serial: GuestMount.scratchSerial, path: scratch.path, content: .ext4, readOnly: false))
         }
         for mount in machine.spec.volumes {
             guard let id = mount.volumeID, machine.status.volumes.contains(id) else { continue }

@@ -9,6 +9,8 @@ internal import Logging
 extension MachineWorker {
     /// How long a VMM that was killed may take to be gone.
     private static let killLimit = Duration.seconds(20)
+    /// How long a guest that has killed its processes may take to flush its disks and power off.
+    private static let flushLimit = Duration.seconds(4)
 
     /// Asks the guest to go down, and forces it when the time is up. Returns whether there is something to look at.
     func stop(_ machine: VirtualMachine, forced: Bool, because end: RunEnd) async throws -> Bool {
@@ -44,6 +46,7 @@ extension MachineWorker {
                     try await vmm.powerDown()
                 }
             }
+            if session?.hello.abilities.contains(.runtime) == true { run?.stopping?.deadline += Self.flushLimit }
         } catch {
             logger.info("guest did not take the stop", metadata: ["error": "\(error)"])
         }

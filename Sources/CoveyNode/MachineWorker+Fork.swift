@@ -194,7 +194,7 @@ extension MachineWorker {
         let abilities = session.hello.abilities
         if let identity = try guestIdentity(machine, isKnown: abilities.contains(.fork)) {
             var copy = GuestCopy(
-                identity: identity, hostname: machine.metadata.name,
+                identity: identity, hostname: machine.hostname,
                 network: try await guestNetwork(machine, abilities))
             copy.run = machine.status.runGeneration
             copy.isItself = machine.isItsOwnOrigin

@@ -12,7 +12,7 @@ extension MachineWorker {
     /// Tells a guest that goes by another name than its machine, beside the worker's turn, until it has taken it or its
     /// session is over; the next session begins with the name that the guest has. Idempotent.
     func followName(_ machine: VirtualMachine) async {
-        let name = machine.metadata.name
+        let name = machine.hostname
         guard let active = run, let session = active.session, !active.paused, !active.isGoingDown,
             let known = active.guestName, known != name
         else { return }

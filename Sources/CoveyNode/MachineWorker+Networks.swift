@@ -18,7 +18,11 @@ extension MachineWorker {
                 .unsupported, "the guest agent is too old to have a network", remedy: "restart the machine")
         }
         let specs = try await networks.specs(of: machine)
-        return GuestNetwork(machine.metadata.name, zip(machine.spec.networks, specs).map { ($0, $1) })
+        var network = GuestNetwork(machine.metadata.name, zip(machine.spec.networks, specs).map { ($0, $1) })
+        for index in network.hosts.indices where !network.hosts[index].names.contains(machine.hostname) {
+            network.hosts[index].names.insert(machine.hostname, at: 0)
+        }
+        return network
     }
 
     /// What a machine has used. Errors: ``ErrorCode/conflict`` where it does not run.

@@ -114,15 +114,17 @@ extension MachineWorker {
                 let files = try files(for: machine, hello.abilities)
                 try await session.configure(
                     GuestConfiguration(
-                        hostname: machine.metadata.name, clock: host.clock.now(), purpose: purpose,
+                        hostname: machine.hostname, clock: host.clock.now(), purpose: purpose,
                         environment: host.settings.proxyEnvironment.merging(machine.spec.environment) { $1 },
                         image: image, mounts: try await guestMounts(machine, hello.abilities),
                         network: try await guestNetwork(machine, hello.abilities),
                         certificates: hello.abilities.contains(.certificates) ? host.settings.certificates : [],
                         readiness: run?.awaits,
-                        identity: try guestIdentity(machine, isKnown: hello.abilities.contains(.identity)), files: files
+                        identity: try guestIdentity(machine, isKnown: hello.abilities.contains(.identity)),
+                        files: files,
+                        runtime: machine.spec.runtime, memory: machine.spec.memory
                     ))
-                run?.guestName = machine.metadata.name
+                run?.guestName = machine.hostname
                 if !files.isEmpty { try await host.repositories.machines.updateStatus(id) { $0.hasFiles = true } }
             } else {
                 // Memory may have been kept while nobody held its programs, and a copy may have the name that is in it.
@@ -194,6 +196,7 @@ extension MachineWorker {
         case .ready: try await becomeReady()
         case .notReady(let why): try await notReady(why)
         case .health(let health): heard(health)
+        case .outOfMemory(let message): try await noteOOMKill(message)
         case .rebooting: run?.announced = .rebooted
         case .goingDown: run?.orderly = true
         case .poweringOff: if run?.announced == nil { run?.announced = .poweredOff }
@@ -201,6 +204,15 @@ extension MachineWorker {
             run?.session = nil
             readiness.notify()
             if let error, run?.isGoingDown == false { try await unreachable(error) }
+        }
+    }
+
+    /// Records the first OOM kill of a run; later ones would let a guest flood the store.
+    private func noteOOMKill(_ message: String) async throws {
+        try await host.repositories.machines.updateStatus(id) { [now = host.clock.now()] status in
+            guard !status.conditions.contains(where: { $0.type == Condition.outOfMemory }) else { return }
+            status.conditions.set(
+                Condition(type: Condition.outOfMemory, state: .yes, reason: "OOMKilled", message: message, since: now))
         }
     }
 

@@ -247,6 +247,7 @@ extension MachineWorker {
             status.conditions.clear(Condition.volumeKept)
             status.conditions.clear(Condition.shares)
             status.conditions.clear("Idle")
+            status.conditions.clear(Condition.outOfMemory)
             status.conditions.clear("Healthy")
         }
     }

@@ -129,7 +129,8 @@ extension MachineStream {
             throw CoveyError(
                 .unavailable, "the connection was reset in \(machine)", remedy: "see the server's own log there",
                 retryable: false)
-        case (_, .notStarted(_, let message)): throw CoveyError(.failure, "\(message) (\(machine))")
+        case (_, .notStarted(_, let message)), (_, .outOfMemory(_, let message)):
+            throw CoveyError(.failure, "\(message) (\(machine))")
         case (_, .exited), (_, .signalled):
             throw CopyReport.read(report, in: machine).failure
                 ?? CoveyError(.failure, "the copying program in \(machine) ended with \(exit.code)")

@@ -68,6 +68,10 @@ package struct MachineValidation: Sendable {
             try check(stopTimeout: limit.wholeMilliseconds)
             spec.stopTimeoutMilliseconds = limit.wholeMilliseconds
         }
+        var mountPoints = request.volumes.map(\.path) + request.shares.map(\.path)
+        if let scratch = request.scratch { mountPoints.append(scratch.path) }
+        try check(runtime: request.runtime, taken: mountPoints)
+        spec.runtime = request.runtime?.unlessDefault
         try setLife(of: &spec, request)
         return spec
     }
@@ -119,15 +123,7 @@ package struct MachineValidation: Sendable {
             throw CoveyError(.invalid, "the program's arguments are longer than 128 KiB or hold a NUL byte")
         }
         try check(environment: program.environment)
-        for text in [program.user, program.workingDirectory] {
-            guard let text else { continue }
-            guard !text.isEmpty, text.utf8.count <= 4096, !text.utf8.contains(0) else {
-                throw CoveyError(.invalid, "the program's user or working directory is empty or too long")
-            }
-        }
-        if let folder = program.workingDirectory, !folder.hasPrefix("/") {
-            throw CoveyError(.invalid, "the working directory \(folder) is not absolute")
-        }
+        try check(user: program.user, workingDirectory: program.workingDirectory)
     }
 
     /// Whether a stop may take so long.

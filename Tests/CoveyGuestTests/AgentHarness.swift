@@ -41,6 +41,8 @@ final class RecordedDuties: MachineDuties {
         record.add("begin \(how)")
         return true
     }
+    func signalAll(_ signal: Int32) {}
+    var hasProcesses: Bool { false }
     func end(_ how: GuestShutdown) { record.add("end \(how)") }
 }
 

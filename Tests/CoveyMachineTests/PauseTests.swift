@@ -46,11 +46,11 @@ struct PauseTests {
     func unhealthy() async throws {
         let host = try await TestHost.current()
         try await host.succeed(
-            "vm", "create", "--name", "ill", "--health", "exec:test ! -e /run/ill || { echo so ill; false; }",
+            "vm", "create", "--name", "ill", "--health", "exec:test ! -e /dev/shm/ill || { echo so ill; false; }",
             "--health-period", "500ms", "--health-failures", "2", "--health-action", "restart", "busybox")
         try await eventually("it is well") { try await host.succeed("ps").text.contains("running (healthy)") }
-        try await host.succeed("exec", "ill", "--", "touch", "/run/ill")
-        // What lies in /run is gone with the run.
+        try await host.succeed("exec", "ill", "--", "touch", "/dev/shm/ill")
+        // /dev/shm is empty after a restart.
         let machine = try await host.ready("ill", generation: 2)
         #expect(machine.status.restarts == 1)
         let events = try await host.succeed("events", "--vm", "ill", "-o", "json").text

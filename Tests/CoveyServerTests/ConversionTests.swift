@@ -49,6 +49,7 @@ import Testing
         ]
         spec.volumes[0].leaving = true
         spec.sshKeys = ["ssh-ed25519 AAAA x"]
+        spec.runtime = RuntimeOptionTests.everything
         spec.scratch = ScratchDisk(size: .gibibytes(3), path: "/work")
         spec.shares = [
             SharedFolder(
@@ -162,6 +163,12 @@ import Testing
         imageStatus.configuration = ImageConfiguration(
             entrypoint: ["a"], command: ["b"], environment: ["c": "d"], workingDirectory: "/e", user: "f",
             initPath: "/sbin/init")
+        imageStatus.configuration.stopSignal = "SIGINT"
+        imageStatus.configuration.healthCheck = Probe(.exec(["g"]))
+        imageStatus.configuration.volumes = ["/h"]
+        imageStatus.configuration.exposedPorts = ["1/tcp"]
+        imageStatus.configuration.labels = ["i": "j"]
+        imageStatus.configuration.ignored = ["k"]
         imageStatus.lastError = Self.error
         imageStatus.origin = ImageOrigin(
             reference: "docker.io/library/x:1", manifestDigest: "sha256:2", configurationDigest: "sha256:3",

@@ -6,9 +6,15 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+// An rlimit; all bits set is no limit.
+struct covey_limit {
+    int resource;
+    uint64_t soft, hard;
+};
+
 // What a program is started with. The caller's memory must stay until covey_guest_spawn returns.
 struct covey_program {
-    const char *const *candidates; // paths to try in order, NULL at the end
+    char *const *candidates; // paths to try in order, NULL at the end
     char *const *arguments;
     char *const *environment;
     const char *folder;
@@ -18,6 +24,10 @@ struct covey_program {
     int descriptors[3];
     int controls_terminal; // whether descriptor 0 becomes the controlling terminal
     int resets_oom_score;
+    const struct covey_limit *limits;
+    size_t limit_count;
+    int creates_namespace; // whether it is PID 1 of a new PID namespace, with a /proc of its own
+    int namespace_pidfd;   // a process whose PID and mount namespaces it joins, or -1
     int failed_stage; // out: one of the numbers below
     int error;        // out: its errno, 0 where the program runs
 };
@@ -28,7 +38,8 @@ enum {
     COVEY_PROGRAM_TERMINAL = 2,
     COVEY_PROGRAM_USER = 3,
     COVEY_PROGRAM_FOLDER = 4,
-    COVEY_PROGRAM_EXEC = 5
+    COVEY_PROGRAM_EXEC = 5,
+    COVEY_PROGRAM_LIMITS = 6
 };
 
 // Starts a program in a session of its own, with default signals and no other descriptor. Returns its pid with a
@@ -45,13 +56,24 @@ pid_t covey_guest_reap(pid_t pid, int *code, int *signal);
 // A child that has ended and was not yet reaped; 0 where there is none.
 pid_t covey_next_ended_child(void);
 
+// Whether this process has a child, running or not yet reaped.
+int covey_has_children(void);
+
+// Acts as the init of a PID namespace: reaps orphans and forwards signals to PID 2.
+__attribute__((noreturn)) void covey_namespace_init(void);
+
+// Makes /proc/self/environ show a block of NUL-terminated variables. Returns 0, or -1 with errno.
+int covey_show_environment(const uint8_t *block, size_t count);
+
 // mount(2), finit_module(2).
 int covey_unmount(const char *target, int flags);
 int covey_mount(const char *source, const char *target, const char *type, unsigned long flags, const char *data);
 int covey_load_module(int descriptor);
 
 extern const unsigned long COVEY_MOUNT_READ_ONLY, COVEY_MOUNT_NO_SUID, COVEY_MOUNT_NO_DEV, COVEY_MOUNT_NO_EXEC,
-    COVEY_MOUNT_MOVE, COVEY_MOUNT_BIND, COVEY_MOUNT_REMOUNT;
+    COVEY_MOUNT_MOVE, COVEY_MOUNT_BIND, COVEY_MOUNT_REMOUNT, COVEY_MOUNT_RECURSIVE, COVEY_MOUNT_SHARED,
+    COVEY_MOUNT_PRIVATE, COVEY_MOUNT_NO_ATIME;
+extern const int COVEY_UNMOUNT_DETACH;
 
 // reboot(2): 0 powers off, 1 reboots. Returns only on failure.
 int covey_end_machine(int reboots);
@@ -71,8 +93,8 @@ int covey_first_realtime_signal(void);
 // Ignores SIGPIPE in this process.
 void covey_ignore_broken_pipes(void);
 
-// Lets this process have as many descriptors as its programs need; they get the usual soft limit again.
-void covey_raise_descriptor_limit(void);
+// Raises the limits on descriptors and processes. Children inherit them, with a lower soft limit on descriptors.
+void covey_raise_limits(void);
 
 // fork(2), for a process with one thread.
 pid_t covey_fork(void);

@@ -73,6 +73,12 @@ extension Covey_V1_ImageConfiguration {
         if let user = model.user { self.user = user }
         if let path = model.initPath { initPath = path }
         if let system = model.initSystem { initSystem = system.wire }
+        if let signal = model.stopSignal { stopSignal = signal }
+        if let probe = model.healthCheck { healthCheck = Covey_V1_Probe(probe) }
+        volumes = model.volumes
+        exposedPorts = model.exposedPorts
+        labels = model.labels ?? [:]
+        ignored = model.ignored
     }
 }
 
@@ -84,6 +90,12 @@ extension ImageConfiguration {
             workingDirectory: message.hasWorkingDirectory ? message.workingDirectory : nil,
             user: message.hasUser ? message.user : nil, initPath: message.hasInitPath ? message.initPath : nil,
             initSystem: try InitSystem.optional(message.initSystem, "init_system"))
+        if message.hasStopSignal { stopSignal = message.stopSignal }
+        if message.hasHealthCheck { healthCheck = try Probe(message.healthCheck, "health_check") }
+        volumes = message.volumes
+        exposedPorts = message.exposedPorts
+        if !message.labels.isEmpty { labels = message.labels }
+        ignored = message.ignored
     }
 }
 

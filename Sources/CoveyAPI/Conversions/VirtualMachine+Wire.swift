@@ -110,6 +110,7 @@ extension Covey_V1_MachineSpec {
         // What they hold may be secret: only the machine is told.
         files = model.files.map { Covey_V1_MachineFile($0.withheld) }
         sshKeys = model.sshKeys
+        if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
         removeWhenStopped = model.removeWhenStopped
         ready = model.ready.wire
         if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
@@ -154,6 +155,7 @@ extension MachineSpec {
         if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "spec.ready_probe") }
         files = try message.files.converted { file throws(CoveyError) in try MachineFile(file) }
         sshKeys = message.sshKeys
+        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
         stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
         restartRequest = message.restartRequest
         forceStop = message.forceStop

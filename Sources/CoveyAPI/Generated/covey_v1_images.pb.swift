@@ -384,61 +384,111 @@ package nonisolated struct Covey_V1_ImageSpec: Sendable {
   fileprivate var _tagOf: String? = nil
 }
 
-package nonisolated struct Covey_V1_ImageConfiguration: Sendable {
+package nonisolated struct Covey_V1_ImageConfiguration: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var entrypoint: [String] = []
+  package var entrypoint: [String] {
+    get {_storage._entrypoint}
+    set {_uniqueStorage()._entrypoint = newValue}
+  }
 
-  package var command: [String] = []
+  package var command: [String] {
+    get {_storage._command}
+    set {_uniqueStorage()._command = newValue}
+  }
 
-  package var environment: Dictionary<String,String> = [:]
+  package var environment: Dictionary<String,String> {
+    get {_storage._environment}
+    set {_uniqueStorage()._environment = newValue}
+  }
 
   package var workingDirectory: String {
-    get {_workingDirectory ?? String()}
-    set {_workingDirectory = newValue}
+    get {_storage._workingDirectory ?? String()}
+    set {_uniqueStorage()._workingDirectory = newValue}
   }
   /// Returns true if `workingDirectory` has been explicitly set.
-  package var hasWorkingDirectory: Bool {self._workingDirectory != nil}
+  package var hasWorkingDirectory: Bool {_storage._workingDirectory != nil}
   /// Clears the value of `workingDirectory`. Subsequent reads from it will return its default value.
-  package mutating func clearWorkingDirectory() {self._workingDirectory = nil}
+  package mutating func clearWorkingDirectory() {_uniqueStorage()._workingDirectory = nil}
 
   package var user: String {
-    get {_user ?? String()}
-    set {_user = newValue}
+    get {_storage._user ?? String()}
+    set {_uniqueStorage()._user = newValue}
   }
   /// Returns true if `user` has been explicitly set.
-  package var hasUser: Bool {self._user != nil}
+  package var hasUser: Bool {_storage._user != nil}
   /// Clears the value of `user`. Subsequent reads from it will return its default value.
-  package mutating func clearUser() {self._user = nil}
+  package mutating func clearUser() {_uniqueStorage()._user = nil}
 
   package var initPath: String {
-    get {_initPath ?? String()}
-    set {_initPath = newValue}
+    get {_storage._initPath ?? String()}
+    set {_uniqueStorage()._initPath = newValue}
   }
   /// Returns true if `initPath` has been explicitly set.
-  package var hasInitPath: Bool {self._initPath != nil}
+  package var hasInitPath: Bool {_storage._initPath != nil}
   /// Clears the value of `initPath`. Subsequent reads from it will return its default value.
-  package mutating func clearInitPath() {self._initPath = nil}
+  package mutating func clearInitPath() {_uniqueStorage()._initPath = nil}
 
   package var initSystem: Covey_V1_InitSystem {
-    get {_initSystem ?? .unspecified}
-    set {_initSystem = newValue}
+    get {_storage._initSystem ?? .unspecified}
+    set {_uniqueStorage()._initSystem = newValue}
   }
   /// Returns true if `initSystem` has been explicitly set.
-  package var hasInitSystem: Bool {self._initSystem != nil}
+  package var hasInitSystem: Bool {_storage._initSystem != nil}
   /// Clears the value of `initSystem`. Subsequent reads from it will return its default value.
-  package mutating func clearInitSystem() {self._initSystem = nil}
+  package mutating func clearInitSystem() {_uniqueStorage()._initSystem = nil}
+
+  /// The signal that asks its command to stop, by name or number. Default: SIGTERM.
+  package var stopSignal: String {
+    get {_storage._stopSignal ?? String()}
+    set {_uniqueStorage()._stopSignal = newValue}
+  }
+  /// Returns true if `stopSignal` has been explicitly set.
+  package var hasStopSignal: Bool {_storage._stopSignal != nil}
+  /// Clears the value of `stopSignal`. Subsequent reads from it will return its default value.
+  package mutating func clearStopSignal() {_uniqueStorage()._stopSignal = nil}
+
+  /// The health check of VMs that name none.
+  package var healthCheck: Covey_V1_Probe {
+    get {_storage._healthCheck ?? Covey_V1_Probe()}
+    set {_uniqueStorage()._healthCheck = newValue}
+  }
+  /// Returns true if `healthCheck` has been explicitly set.
+  package var hasHealthCheck: Bool {_storage._healthCheck != nil}
+  /// Clears the value of `healthCheck`. Subsequent reads from it will return its default value.
+  package mutating func clearHealthCheck() {_uniqueStorage()._healthCheck = nil}
+
+  /// Directories that it declares as volumes.
+  package var volumes: [String] {
+    get {_storage._volumes}
+    set {_uniqueStorage()._volumes = newValue}
+  }
+
+  /// Ports that it declares, such as 80/tcp.
+  package var exposedPorts: [String] {
+    get {_storage._exposedPorts}
+    set {_uniqueStorage()._exposedPorts = newValue}
+  }
+
+  /// The labels of its publisher.
+  package var labels: Dictionary<String,String> {
+    get {_storage._labels}
+    set {_uniqueStorage()._labels = newValue}
+  }
+
+  /// Fields that the image sets and that have no effect on a VM.
+  package var ignored: [String] {
+    get {_storage._ignored}
+    set {_uniqueStorage()._ignored = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _workingDirectory: String? = nil
-  fileprivate var _user: String? = nil
-  fileprivate var _initPath: String? = nil
-  fileprivate var _initSystem: Covey_V1_InitSystem? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_ImageStatus: @unchecked Sendable {
@@ -1389,63 +1439,153 @@ nonisolated extension Covey_V1_ImageSpec: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_ImageConfiguration: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ImageConfiguration"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entrypoint\0\u{1}command\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{3}init_path\0\u{3}init_system\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entrypoint\0\u{1}command\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{3}init_path\0\u{3}init_system\0\u{3}stop_signal\0\u{3}health_check\0\u{1}volumes\0\u{3}exposed_ports\0\u{1}labels\0\u{1}ignored\0")
+
+  fileprivate class _StorageClass {
+    var _entrypoint: [String] = []
+    var _command: [String] = []
+    var _environment: Dictionary<String,String> = [:]
+    var _workingDirectory: String? = nil
+    var _user: String? = nil
+    var _initPath: String? = nil
+    var _initSystem: Covey_V1_InitSystem? = nil
+    var _stopSignal: String? = nil
+    var _healthCheck: Covey_V1_Probe? = nil
+    var _volumes: [String] = []
+    var _exposedPorts: [String] = []
+    var _labels: Dictionary<String,String> = [:]
+    var _ignored: [String] = []
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _entrypoint = source._entrypoint
+      _command = source._command
+      _environment = source._environment
+      _workingDirectory = source._workingDirectory
+      _user = source._user
+      _initPath = source._initPath
+      _initSystem = source._initSystem
+      _stopSignal = source._stopSignal
+      _healthCheck = source._healthCheck
+      _volumes = source._volumes
+      _exposedPorts = source._exposedPorts
+      _labels = source._labels
+      _ignored = source._ignored
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeRepeatedStringField(value: &self.entrypoint) }()
-      case 2: try { try decoder.decodeRepeatedStringField(value: &self.command) }()
-      case 3: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self._workingDirectory) }()
-      case 5: try { try decoder.decodeSingularStringField(value: &self._user) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self._initPath) }()
-      case 7: try { try decoder.decodeSingularEnumField(value: &self._initSystem) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeRepeatedStringField(value: &_storage._entrypoint) }()
+        case 2: try { try decoder.decodeRepeatedStringField(value: &_storage._command) }()
+        case 3: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._environment) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._workingDirectory) }()
+        case 5: try { try decoder.decodeSingularStringField(value: &_storage._user) }()
+        case 6: try { try decoder.decodeSingularStringField(value: &_storage._initPath) }()
+        case 7: try { try decoder.decodeSingularEnumField(value: &_storage._initSystem) }()
+        case 8: try { try decoder.decodeSingularStringField(value: &_storage._stopSignal) }()
+        case 9: try { try decoder.decodeSingularMessageField(value: &_storage._healthCheck) }()
+        case 10: try { try decoder.decodeRepeatedStringField(value: &_storage._volumes) }()
+        case 11: try { try decoder.decodeRepeatedStringField(value: &_storage._exposedPorts) }()
+        case 12: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._labels) }()
+        case 13: try { try decoder.decodeRepeatedStringField(value: &_storage._ignored) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.entrypoint.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.entrypoint, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._entrypoint.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._entrypoint, fieldNumber: 1)
+      }
+      if !_storage._command.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._command, fieldNumber: 2)
+      }
+      if !_storage._environment.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._environment, fieldNumber: 3)
+      }
+      try { if let v = _storage._workingDirectory {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+      } }()
+      try { if let v = _storage._user {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+      } }()
+      try { if let v = _storage._initPath {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._initSystem {
+        try visitor.visitSingularEnumField(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._stopSignal {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._healthCheck {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+      } }()
+      if !_storage._volumes.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._volumes, fieldNumber: 10)
+      }
+      if !_storage._exposedPorts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._exposedPorts, fieldNumber: 11)
+      }
+      if !_storage._labels.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._labels, fieldNumber: 12)
+      }
+      if !_storage._ignored.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._ignored, fieldNumber: 13)
+      }
     }
-    if !self.command.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.command, fieldNumber: 2)
-    }
-    if !self.environment.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.environment, fieldNumber: 3)
-    }
-    try { if let v = self._workingDirectory {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
-    } }()
-    try { if let v = self._user {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
-    } }()
-    try { if let v = self._initPath {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._initSystem {
-      try visitor.visitSingularEnumField(value: v, fieldNumber: 7)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ImageConfiguration, rhs: Covey_V1_ImageConfiguration) -> Bool {
-    if lhs.entrypoint != rhs.entrypoint {return false}
-    if lhs.command != rhs.command {return false}
-    if lhs.environment != rhs.environment {return false}
-    if lhs._workingDirectory != rhs._workingDirectory {return false}
-    if lhs._user != rhs._user {return false}
-    if lhs._initPath != rhs._initPath {return false}
-    if lhs._initSystem != rhs._initSystem {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._entrypoint != rhs_storage._entrypoint {return false}
+        if _storage._command != rhs_storage._command {return false}
+        if _storage._environment != rhs_storage._environment {return false}
+        if _storage._workingDirectory != rhs_storage._workingDirectory {return false}
+        if _storage._user != rhs_storage._user {return false}
+        if _storage._initPath != rhs_storage._initPath {return false}
+        if _storage._initSystem != rhs_storage._initSystem {return false}
+        if _storage._stopSignal != rhs_storage._stopSignal {return false}
+        if _storage._healthCheck != rhs_storage._healthCheck {return false}
+        if _storage._volumes != rhs_storage._volumes {return false}
+        if _storage._exposedPorts != rhs_storage._exposedPorts {return false}
+        if _storage._labels != rhs_storage._labels {return false}
+        if _storage._ignored != rhs_storage._ignored {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1156,6 +1156,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `pool`. Subsequent reads from it will return its default value.
   package mutating func clearPool() {_uniqueStorage()._pool = nil}
 
+  /// How its processes are run.
+  package var runtime: Covey_V1_RuntimeOptions {
+    get {_storage._runtime ?? Covey_V1_RuntimeOptions()}
+    set {_uniqueStorage()._runtime = newValue}
+  }
+  /// Returns true if `runtime` has been explicitly set.
+  package var hasRuntime: Bool {_storage._runtime != nil}
+  /// Clears the value of `runtime`. Subsequent reads from it will return its default value.
+  package mutating func clearRuntime() {_uniqueStorage()._runtime = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2233,6 +2243,26 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     get {_storage._onHostShutdown}
     set {_uniqueStorage()._onHostShutdown = newValue}
   }
+
+  /// How its processes are run.
+  package var runtime: Covey_V1_RuntimeOptions {
+    get {_storage._runtime ?? Covey_V1_RuntimeOptions()}
+    set {_uniqueStorage()._runtime = newValue}
+  }
+  /// Returns true if `runtime` has been explicitly set.
+  package var hasRuntime: Bool {_storage._runtime != nil}
+  /// Clears the value of `runtime`. Subsequent reads from it will return its default value.
+  package mutating func clearRuntime() {_uniqueStorage()._runtime = nil}
+
+  /// Changes or removes the image's health check, which a VM gets if `health` is not set.
+  package var imageHealth: Covey_V1_HealthChange {
+    get {_storage._imageHealth ?? Covey_V1_HealthChange()}
+    set {_uniqueStorage()._imageHealth = newValue}
+  }
+  /// Returns true if `imageHealth` has been explicitly set.
+  package var hasImageHealth: Bool {_storage._imageHealth != nil}
+  /// Clears the value of `imageHealth`. Subsequent reads from it will return its default value.
+  package mutating func clearImageHealth() {_uniqueStorage()._imageHealth = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4178,7 +4208,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4227,6 +4257,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _fork: Covey_V1_MachineFork? = nil
     var _snapshots: Covey_V1_SnapshotSchedule? = nil
     var _pool: String? = nil
+    var _runtime: Covey_V1_RuntimeOptions? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4283,6 +4314,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _fork = source._fork
       _snapshots = source._snapshots
       _pool = source._pool
+      _runtime = source._runtime
     }
   }
 
@@ -4347,6 +4379,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 311: try { try decoder.decodeSingularMessageField(value: &_storage._fork) }()
         case 312: try { try decoder.decodeSingularMessageField(value: &_storage._snapshots) }()
         case 313: try { try decoder.decodeSingularStringField(value: &_storage._pool) }()
+        case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
         default: break
         }
       }
@@ -4497,6 +4530,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._pool {
         try visitor.visitSingularStringField(value: v, fieldNumber: 313)
       } }()
+      try { if let v = _storage._runtime {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 320)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4552,6 +4588,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._fork != rhs_storage._fork {return false}
         if _storage._snapshots != rhs_storage._snapshots {return false}
         if _storage._pool != rhs_storage._pool {return false}
+        if _storage._runtime != rhs_storage._runtime {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5620,7 +5657,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -5661,6 +5698,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _idleStop: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _startAtBoot: Bool = false
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
+    var _runtime: Covey_V1_RuntimeOptions? = nil
+    var _imageHealth: Covey_V1_HealthChange? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5709,6 +5748,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _idleStop = source._idleStop
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
+      _runtime = source._runtime
+      _imageHealth = source._imageHealth
     }
   }
 
@@ -5765,6 +5806,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 140: try { try decoder.decodeRepeatedMessageField(value: &_storage._files) }()
         case 160: try { try decoder.decodeRepeatedMessageField(value: &_storage._shares) }()
         case 210: try { try decoder.decodeRepeatedStringField(value: &_storage._sshKeys) }()
+        case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
+        case 321: try { try decoder.decodeSingularMessageField(value: &_storage._imageHealth) }()
         default: break
         }
       }
@@ -5891,6 +5934,12 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if !_storage._sshKeys.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._sshKeys, fieldNumber: 210)
       }
+      try { if let v = _storage._runtime {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 320)
+      } }()
+      try { if let v = _storage._imageHealth {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 321)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5938,6 +5987,8 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._idleStop != rhs_storage._idleStop {return false}
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
+        if _storage._runtime != rhs_storage._runtime {return false}
+        if _storage._imageHealth != rhs_storage._imageHealth {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -47,7 +47,7 @@ struct CommandOptions: ParsableArguments, Sendable {
     ) async throws -> Program? {
         var configuration = image?.status.configuration
         let replaces = replacesEntrypoint(with: words)
-        if let image, !replaces, !words.isEmpty || entrypoint != nil || terminal || input {
+        if let image, image.spec.isPulled || !replaces && (!words.isEmpty || entrypoint != nil || terminal || input) {
             configuration = try await client.configuration(of: image)
         }
         if replaces, let skipped = configuration?.entrypoint, !skipped.isEmpty {

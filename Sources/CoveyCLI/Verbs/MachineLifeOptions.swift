@@ -50,7 +50,7 @@ struct TimeOrNone: ExpressibleByArgument, Sendable {
 
 /// The numbers of a check of health, and what follows from it.
 struct HealthOptions: ParsableArguments, Sendable {
-    @Option(help: "How it is found out whether it is well: exec:COMMAND, tcp:PORT, http:PORT/PATH, or none.")
+    @Option(help: "The health check, instead of the image's: exec:COMMAND, tcp:PORT, http:PORT/PATH, or none.")
     var health: HealthArgument?
 
     @Option(name: .customLong("health-period"), help: "From one attempt to the next (10s).")
@@ -110,7 +110,11 @@ struct MachineLifeOptions: ParsableArguments, Sendable {
 
     /// Puts them into a request.
     func apply(to request: inout MachineRequest) throws {
-        if let change = health.change(), !change.isRemoved { request.health = try change.applied(to: nil) }
+        if let change = health.change(), change.action != nil {
+            request.health = try change.applied(to: nil)
+        } else if let change = health.change() {
+            request.imageHealth = change.isRemoved ? .removal : change
+        }
         request.ttl = ttl?.duration
         request.idleStop = idleStop?.duration
         request.startAtBoot = startAtBoot

@@ -14,10 +14,10 @@ struct MachineOptions: ParsableArguments, Sendable {
     @Option(help: "Virtual CPUs.")
     var cpus: Int?
 
-    @Option(help: "Memory, such as 512M.")
+    @Option(name: [.long, .customShort("m")], help: "Memory, such as 512M.")
     var memory: ByteCount?
 
-    @Option(help: "Size of the root disk, such as 4G; the image's where it is left out.")
+    @Option(help: "Size of the root disk, such as 4G (default: 10G, sparse).")
     var disk: ByteCount?
 
     @Option(help: "A volume and where the machine sees it, as NAME:PATH or NAME:PATH:ro.")
@@ -71,6 +71,7 @@ struct MachineOptions: ParsableArguments, Sendable {
     @Flag(help: "Keep it from being deleted until that is taken back (vm protect --off).")
     var protect = false
     @OptionGroup var life: MachineLifeOptions
+    @OptionGroup var runtime: MachineRuntimeOptions
 
     @Flag(name: .customLong("no-start"), help: "Make it without starting it.")
     var noStart = false
@@ -115,6 +116,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         request.ready = ready?.check
         request.readyProbe = ready?.probe
         try life.apply(to: &request)
+        try runtime.apply(to: &request)
         request.noStart = noStart
         request.description = description
         request.protected = protect

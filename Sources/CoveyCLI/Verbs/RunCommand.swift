@@ -81,7 +81,7 @@ struct RunCommand: Verb {
             var request = request
             request.program = try await process.program(
                 command, image: found, client: client, terminal: tty, input: interactive)
-            let wish = request
+            let wish = try await MissingVolumes(dryRun: dryRun, quiet: global.quiet).create(for: request, client)
             guard dryRun || detach || machine.noStart else {
                 let made = try await client.createMachine(wish)
                 return try await follow(client, made.subject, made.operation)

@@ -2,23 +2,7 @@ internal import CoveyModel
 internal import FoundationEssentials
 
 /// An image's configuration. Source: OCI image specification, config.md.
-struct ConfigurationDocument: Codable, Hashable, Sendable {
-    struct Programs: Codable, Hashable, Sendable {
-        var entrypoint: [String]?
-        var command: [String]?
-        var environment: [String]?
-        var user: String?
-        var folder: String?
-
-        enum CodingKeys: String, CodingKey {
-            case entrypoint = "Entrypoint"
-            case command = "Cmd"
-            case environment = "Env"
-            case user = "User"
-            case folder = "WorkingDir"
-        }
-    }
-
+struct ConfigurationDocument: Decodable, Hashable, Sendable {
     struct Root: Codable, Hashable, Sendable {
         var type: String
         var layers: [String]
@@ -55,7 +39,7 @@ struct ConfigurationDocument: Codable, Hashable, Sendable {
     var created: String?
     var architecture: String
     var os: String
-    var config: Programs?
+    var config: ExecutionSettings?
     var rootfs: Root
     var history: [Step]?
 
@@ -83,25 +67,17 @@ struct ConfigurationDocument: Codable, Hashable, Sendable {
 
     /// What it says of programs. Errors: ``ErrorCode/corrupt`` for texts that no program can be given.
     func programs() throws(CoveyError) -> ImageConfiguration {
-        let own = config ?? Programs()
-        let texts =
-            (own.entrypoint ?? []) + (own.command ?? []) + (own.environment ?? []) + [own.user ?? "", own.folder ?? ""]
+        var image = config?.configuration ?? ImageConfiguration()
+        var texts = image.entrypoint + image.command + [image.user ?? "", image.workingDirectory ?? ""]
+        texts += image.environment.map { "\($0.key)=\($0.value)" }
         let total = texts.reduce(0) { $0 + $1.utf8.count + 1 }
         guard total <= 512 << 10, !texts.contains(where: { $0.utf8.contains(0) }) else {
             throw ConfigurationDocument.corrupt("has texts that no program can be given")
         }
-        var environment: [String: String] = [:]
-        for line in own.environment ?? [] {
-            guard let sign = line.firstIndex(of: "="), sign != line.startIndex else { continue }
-            environment[String(line[..<sign])] = String(line[line.index(after: sign)...])
+        if image.environment["PATH"] == nil {
+            image.environment["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
         }
-        if environment["PATH"] == nil {
-            environment["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-        }
-        func text(_ text: String?) -> String? { text.flatMap { $0.isEmpty ? nil : $0 } }
-        return ImageConfiguration(
-            entrypoint: own.entrypoint ?? [], command: own.command ?? [], environment: environment,
-            workingDirectory: text(own.folder), user: text(own.user))
+        return image
     }
 
     /// How it was made, for people: long texts are cut.

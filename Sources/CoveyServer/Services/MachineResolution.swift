@@ -28,6 +28,10 @@ struct MachineResolution: Sendable {
             try check(image.spec.architecture, of: ResourceReference("image", image.metadata.name))
         }
         if let kernel { try check(kernel.spec.architecture, of: ResourceReference("kernel", kernel.metadata.name)) }
+        if spec.health == nil, let image {
+            spec.health = image.status.configuration.healthCheck.map { HealthCheck($0) }
+            if let change = request.imageHealth { spec.health = try change.applied(to: spec.health) }
+        }
         spec.networks = try await networks(request, tenant: tenant)
         try await checkFree(spec.ports)
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)

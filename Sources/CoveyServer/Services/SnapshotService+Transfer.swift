@@ -165,6 +165,7 @@ extension MachineValidation {
         if let idle = spec.idleStop { try MachineLife.check(idleStop: idle) }
         try check(description: spec.description)
         if let program = spec.program { try check(program) }
+        try check(runtime: spec.runtime, taken: spec.volumes.map(\.path))
         try spec.readyProbe?.check()
         try spec.health?.probe.check()
         try spec.egress?.check()

@@ -1,0 +1,43 @@
+package import CoveyModel
+internal import SwiftProtobuf
+
+extension Covey_V1_RuntimeOptions {
+    /// The message of the options.
+    package init(_ model: RuntimeOptions) {
+        self.init()
+        if let name = model.user { user = name }
+        if let path = model.workingDirectory { workingDirectory = path }
+        if let name = model.hostname { hostname = name }
+        tmpfs = model.tmpfs.map { mount in
+            .with {
+                $0.path = mount.path
+                $0.options = mount.options
+            }
+        }
+        ulimits = model.ulimits.map { limit in
+            .with {
+                $0.name = limit.name
+                $0.soft = limit.soft
+                $0.hard = limit.hard
+            }
+        }
+        sysctls = model.sysctls ?? [:]
+        if let signal = model.stopSignal { stopSignal = signal }
+        noInit = model.noInit
+    }
+}
+
+extension RuntimeOptions {
+    /// The value of a message.
+    package init(_ message: Covey_V1_RuntimeOptions) {
+        self.init()
+        if message.hasUser { user = message.user }
+        if message.hasWorkingDirectory { workingDirectory = message.workingDirectory }
+        if message.hasHostname { hostname = message.hostname }
+        tmpfs = message.tmpfs.map { TmpfsMount(path: $0.path, options: $0.options) }
+        ulimits = message.ulimits.map { ResourceLimit(name: $0.name, soft: $0.soft, hard: $0.hard) }
+        if !message.sysctls.isEmpty { sysctls = message.sysctls }
+        if message.hasStopSignal { stopSignal = message.stopSignal }
+        noInit = message.noInit
+    }
+}

@@ -1,0 +1,22 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveySystem
+
+extension Exec {
+    /// An ssh server for one connection.
+    static func serving(
+        _ shell: GuestShell, _ request: GuestExecRequest, beside others: some Sequence<Exec>,
+        _ defaults: ProgramDefaults, loop: EventLoop
+    ) throws(CoveyError) -> Exec {
+        guard others.count(where: { $0.request.shell != nil && $0.exit == nil }) < ShellServer.most else {
+            throw CoveyError(
+                .exhausted, "the machine serves \(ShellServer.most) connections of ssh already",
+                remedy: "end some of them, or let sessions share one (ControlMaster of ssh_config)")
+        }
+        let server = ShellServer(id: request.id, shell: shell, environment: defaults.environment)
+        var prepared = request
+        prepared.program = try server.prepare()
+        // Of the image's environment nothing reaches sshd itself.
+        return Exec(prepared, defaults.bare, loop: loop) { server.finish() }
+    }
+}

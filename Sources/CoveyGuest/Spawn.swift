@@ -1,0 +1,83 @@
+internal import CCovey
+internal import CoveyModel
+internal import Glibc
+
+/// A process to start, with everything resolved.
+struct Spawn {
+    /// Paths to execute, tried in order.
+    var candidates: [String]
+    var arguments: [String]
+    /// `NAME=VALUE` each.
+    var environment: [String]
+    var directory: String
+    var identity: Identity
+    /// Standard input, output and error.
+    var descriptors: [Int32]
+    var controlsTerminal = false
+    var resetsOOMScore = false
+    var limits: [ResourceLimit] = []
+    /// Whether it becomes PID 1 of a new PID namespace.
+    var createsNamespace = false
+    /// A pidfd of the process whose PID namespace it joins; nil is the agent's.
+    var namespace: Int32?
+
+    /// Starts the process. The caller owns the pidfd.
+    func start() throws(LaunchFailure) -> (pid: Int32, pidfd: Int32) {
+        var plan = covey_program()
+        plan.user = identity.user
+        plan.group = identity.group
+        plan.descriptors = (descriptors[0], descriptors[1], descriptors[2])
+        plan.controls_terminal = controlsTerminal ? 1 : 0
+        plan.resets_oom_score = resetsOOMScore ? 1 : 0
+        plan.creates_namespace = createsNamespace ? 1 : 0
+        plan.namespace_pidfd = namespace ?? -1
+        let rlimits = limits.map {
+            covey_limit(
+                resource: $0.resource ?? -1, soft: UInt64(bitPattern: $0.soft), hard: UInt64(bitPattern: $0.hard))
+        }
+        var pidfd: Int32 = -1
+        let pid = withStrings(candidates) { candidates in
+            withStrings(arguments) { arguments in
+                withStrings(environment) { environment in
+                    directory.withCString { directory in
+                        identity.groups.withUnsafeBufferPointer { groups in
+                            rlimits.withUnsafeBufferPointer { rlimits in
+                                plan.candidates = UnsafePointer(candidates)
+                                plan.arguments = UnsafePointer(arguments)
+                                plan.environment = UnsafePointer(environment)
+                                plan.folder = directory
+                                plan.groups = groups.baseAddress
+                                plan.group_count = groups.count
+                                plan.limits = rlimits.baseAddress
+                                plan.limit_count = rlimits.count
+                                return covey_guest_spawn(&plan, &pidfd)
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        guard pid > 0 else { throw explain(plan.failed_stage, errno) }
+        return (pid, pidfd)
+    }
+
+    private func explain(_ stage: Int32, _ failure: Int32) -> LaunchFailure {
+        let reason = String(cString: strerror(failure))
+        let name = arguments.first ?? ""
+        switch Int(stage) {
+        case COVEY_PROGRAM_EXEC where failure == ENOENT || failure == ENOTDIR:
+            let exists = candidates.contains { access($0.hasPrefix("/") ? $0 : "\(directory)/\($0)", F_OK) == 0 }
+            guard exists else { return LaunchFailure(127, "\(name): not found in the machine") }
+            return LaunchFailure(
+                127, "\(name): its interpreter was not found; check its #! line, its line endings and its C library")
+        case COVEY_PROGRAM_EXEC: return LaunchFailure(126, "\(name) cannot be executed: \(reason)")
+        case COVEY_PROGRAM_FOLDER: return LaunchFailure(125, "folder \(directory): \(reason)")
+        case COVEY_PROGRAM_USER: return LaunchFailure(125, "user \(identity.name): \(reason)")
+        case COVEY_PROGRAM_TERMINAL: return LaunchFailure(125, "terminal: \(reason)")
+        case COVEY_PROGRAM_LIMITS:
+            let list = limits.map(\.description).joined(separator: ", ")
+            return LaunchFailure(125, "ulimit \(list): \(reason); nofile is at most the sysctl fs.nr_open")
+        case _: return LaunchFailure(125, "the machine could not start a process: \(reason)")
+        }
+    }
+}

@@ -1,0 +1,43 @@
+internal import CoveyModel
+
+extension RuntimeOptions {
+    func encode(_ out: inout FieldWriter) {
+        out.put(1, user)
+        out.put(2, workingDirectory)
+        out.put(3, hostname)
+        for mount in tmpfs {
+            out.put(4) { out in
+                out.put(1, mount.path)
+                for option in mount.options { out.put(2, option) }
+            }
+        }
+        for limit in ulimits {
+            out.put(5) { out in
+                out.put(1, limit.name)
+                out.put(2, signed: limit.soft)
+                out.put(3, signed: limit.hard)
+            }
+        }
+        if let sysctls { out.put(6, sysctls) }
+        out.put(7, stopSignal)
+        out.put(8, flag: noInit)
+    }
+
+    init(_ fields: FieldReader) throws(FrameFault) {
+        self.init()
+        user = fields.text(1)
+        workingDirectory = fields.text(2)
+        hostname = fields.text(3)
+        for mount in try fields.messages(4) {
+            tmpfs.append(TmpfsMount(path: try mount.required(1), options: mount.texts(2)))
+        }
+        for limit in try fields.messages(5) {
+            ulimits.append(
+                ResourceLimit(
+                    name: try limit.required(1), soft: try limit.signed(2) ?? 0, hard: try limit.signed(3) ?? 0))
+        }
+        if fields.bytes(6) != nil { sysctls = try fields.pairs(6) }
+        stopSignal = fields.text(7)
+        noInit = try fields.flag(8)
+    }
+}

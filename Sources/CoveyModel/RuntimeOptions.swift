@@ -1,0 +1,30 @@
+/// How a VM's processes are run, where that differs from the image and the defaults.
+package struct RuntimeOptions: Hashable, Codable, Sendable {
+    /// `name`, `uid`, `name:group` or `uid:gid` of the command, execs and probes; nil is the image's.
+    package var user: String?
+    /// Their working directory, created if it is missing; nil is the image's.
+    package var workingDirectory: String?
+    /// The guest's host name; nil is the VM's name.
+    package var hostname: String?
+    /// File systems in memory.
+    @EmptyWhenAbsent package var tmpfs: [TmpfsMount] = []
+    /// Resource limits.
+    @EmptyWhenAbsent package var ulimits: [ResourceLimit] = []
+    /// Kernel parameters, set at each boot; nil is none.
+    package var sysctls: [String: String]?
+    /// The signal that asks the command to stop, by name or number; nil is the image's, else SIGTERM.
+    package var stopSignal: String?
+    /// Whether the command is PID 1 of a PID namespace instead of running under an init.
+    @FalseWhenAbsent package var noInit = false
+
+    /// The defaults.
+    package init() {}
+
+    /// These options; nil if they change nothing.
+    package var unlessDefault: RuntimeOptions? { self == RuntimeOptions() ? nil : self }
+}
+
+extension VirtualMachine {
+    /// The guest's host name.
+    package var hostname: String { spec.runtime?.hostname ?? metadata.name }
+}

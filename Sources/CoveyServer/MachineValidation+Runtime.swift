@@ -1,0 +1,68 @@
+internal import CoveyModel
+
+extension MachineValidation {
+    private static let mostRuntimeItems = 64
+
+    /// Validates runtime options. `taken` are the mount points of the VM's volumes, scratch disk and shares.
+    func check(runtime: RuntimeOptions?, taken: [String]) throws(CoveyError) {
+        guard let runtime else { return }
+        let sysctls = runtime.sysctls ?? [:]
+        guard max(runtime.tmpfs.count, runtime.ulimits.count, sysctls.count) <= Self.mostRuntimeItems else {
+            throw CoveyError(
+                .invalid, "too many tmpfs mounts, ulimits or sysctls",
+                remedy: "use at most \(Self.mostRuntimeItems) of each")
+        }
+        try check(user: runtime.user, workingDirectory: runtime.workingDirectory)
+        if let name = runtime.hostname { try check(hostname: name) }
+        if let signal = runtime.stopSignal, LinuxSignal.number(signal) == nil {
+            throw CoveyError(
+                .invalid, "there is no signal \"\(signal)\"", remedy: "use a name such as SIGINT, or 1 to 64")
+        }
+        for limit in runtime.ulimits { try limit.check() }
+        for (name, value) in sysctls.sorted(by: { $0.key < $1.key }) { try check(sysctl: name, value) }
+        var paths = Set(taken.map(Self.plain))
+        for mount in runtime.tmpfs {
+            try mount.check()
+            let path = Self.plain(mount.path)
+            if path != "/run" && path != "/dev/shm" { try check(path: path, of: "a tmpfs", isDevice: false) }
+            guard paths.insert(path).inserted else {
+                throw CoveyError(.invalid, "two file systems are mounted at \(path)", remedy: "give each its own path")
+            }
+        }
+    }
+
+    func check(user: String?, workingDirectory: String?) throws(CoveyError) {
+        for case let text? in [user, workingDirectory]
+        where text.isEmpty || text.utf8.count > 4096 || text.utf8.contains(0) {
+            throw CoveyError(
+                .invalid, "the user or working directory is empty or too long", remedy: "omit it to use the image's")
+        }
+        if let path = workingDirectory, !path.hasPrefix("/") {
+            throw CoveyError(.invalid, "the working directory \(path) is not absolute", remedy: "start it with /")
+        }
+    }
+
+    private func check(hostname: String) throws(CoveyError) {
+        guard hostname.utf8.count <= 64, Self.isDottedName(hostname), !hostname.hasPrefix("-") else {
+            throw CoveyError(
+                .invalid, "the host name \"\(hostname)\" is not valid",
+                remedy: "use at most 64 letters, digits, hyphens and dots")
+        }
+    }
+
+    private func check(sysctl name: String, _ value: String) throws(CoveyError) {
+        guard name.utf8.count <= 256, Self.isDottedName(name), (1...1024).contains(value.utf8.count),
+            !value.utf8.contains(0)
+        else {
+            throw CoveyError(
+                .invalid, "sysctl \"\(name)\" is not valid", remedy: "write NAME=VALUE, such as net.core.somaxconn=1024"
+            )
+        }
+    }
+
+    private static func isDottedName(_ text: String) -> Bool {
+        text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { label in
+            !label.isEmpty && label.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
+        }
+    }
+}
