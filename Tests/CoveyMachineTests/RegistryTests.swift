@@ -5,83 +5,11 @@ import Testing
 
 @Suite("Images of a registry", .tags(.machine))
 struct RegistryTests {
-    /// A registry of Debian's package on loopback, with one image; ended with the value.
-    private final class Registry: Sendable {
-        let folder: String
-        let host: String
-        private let process: Child
-
-        init() async throws {
-            folder = "/tmp/cvy-m-registry-\(UInt32.random(in: .min ... .max))"
-            try makeFolder(folder, mode: 0o755)
-            let file = "\(folder)/config.yml"
-            let settings = """
-                version: 0.1
-                log: {level: info}
-                storage: {filesystem: {rootdirectory: \(folder)/storage}}
-                http: {addr: "127.0.0.1:0", secret: x}
-
-                """
-            try writeFileAtomically(file, Array(settings.utf8))
-            let log = "\(folder)/log"
-            process = try Child(["/usr/bin/docker-registry", "serve", file], log: log)
-            var port = ""
-            try await eventually("docker-registry listens") {
-                let text = String(decoding: try readFile(log), as: UTF8.self)
-                guard let at = text.firstRange(of: "listening on 127.0.0.1:") else { return false }
-                port = String(text[at.upperBound...].prefix { $0.isNumber })
-                return !port.isEmpty
-            }
-            host = "127.0.0.1:\(port)"
-        }
-
-        /// Makes an image of busybox and some megabytes, and pushes it.
-        func push(megabytes: Int = 1) async throws {
-            try await push(
-                "box",
-                """
-                mkdir -p b/rootfs/bin b/rootfs/etc b/rootfs/srv/app
-                cp /bin/busybox b/rootfs/bin/; for name in sh id pwd env sort cat; do ln -s busybox b/rootfs/bin/$name; done
-                echo 'root:x:0:0:root:/root:/bin/sh' > b/rootfs/etc/passwd
-                echo 'app:x:1001:1002::/srv/app:/bin/sh' >> b/rootfs/etc/passwd
-                echo 'app:x:1002:' > b/rootfs/etc/group
-                head -c \(megabytes)000000 /dev/urandom > b/rootfs/ballast
-                """,
-                """
-                --config.entrypoint /bin/sh --config.entrypoint -c --config.cmd 'id; pwd; echo $GREETING; exit 5' \
-                    --config.user app:app --config.workingdir /srv/app --config.env GREETING=hello
-                """)
-        }
-
-        /// Makes an image of what a script puts below b/rootfs, with these settings of umoci, and pushes it.
-        func push(_ image: String, _ script: String, _ settings: String, limit: Duration = .seconds(120)) async throws {
-            let all = """
-                cd '\(folder)'
-                umoci init --layout layout
-                umoci new --image layout:\(image)
-                umoci unpack --image layout:\(image) b >/dev/null
-                \(script)
-                umoci repack --image layout:\(image) b >/dev/null
-                umoci config --image layout:\(image) \(settings)
-                skopeo --insecure-policy copy -q --dest-tls-verify=false \
-                    oci:layout:\(image) docker://\(host)/test/\(image):1
-                """
-            let outcome = try await runProgram("bash", ["-ceu", all], limit: limit)
-            guard outcome.code == 0 else { throw CoveyError(.failure, "the image was not made: \(outcome)") }
-        }
-
-        deinit {
-            // Nobody is left to tell.
-            try? process.send(SIGKILL)
-            try? removeTree(folder)
-        }
-    }
-
     @Test(
         "a pulled image boots, and its entrypoint, command, environment, user and folder are those of the image", .host)
     func entrypoint() async throws {
         let host = try await TestHost.current()
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push()
         let name = "\(registry.host)/test/box:1"
         let refused = try await host.run("image", "pull", name)
@@ -112,7 +40,7 @@ struct RegistryTests {
     @Test("a pull goes on after each kill of the daemon, and ends in the image with no leftovers", .host)
     func killed() async throws {
         let host = try await TestHost.current()
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push(megabytes: 60)
         let name = "\(registry.host)/test/box:1"
         try await host.succeed("image", "pull", "--plain-http", "--detach", name)
@@ -135,32 +63,10 @@ struct RegistryTests {
         #expect(outcome.code == 5, "\(outcome)")
     }
 
-    @Test("a Debian minbase boots from a registry, though it has no init", .host)
-    func minbase() async throws {
-        let host = try await TestHost.current()
-        let registry = try await Registry()
-        // The host's own mirror: apt knows it.
-        try await registry.push(
-            "minbase",
-            """
-            mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | head -n 1)
-            unshare --mount --propagation private --pid --fork --kill-child --mount-proc \\
-                mmdebstrap --quiet --variant=minbase --mode=root bookworm b/rootfs "deb $mirror bookworm main"
-            """, "--config.cmd /bin/bash", limit: .seconds(600))
-        let name = "\(registry.host)/test/minbase:1"
-        try await host.succeed("image", "pull", "--plain-http", name, limit: .seconds(300))
-        let version = try await host.succeed("run", "--rm", name, "--", "cat", "/etc/debian_version")
-        #expect(version.text.hasPrefix("12."), "\(version)")
-        let script = "set -e; dpkg --audit; dpkg-query -W bash; getent passwd www-data; stat -c %a /usr/bin/passwd"
-        let whole = try await host.succeed("run", "--rm", name, "--", "bash", "-c", script)
-        #expect(whole.lines.first?.hasPrefix("bash\t") == true && whole.lines.last == "4755", "\(whole)")
-        try await eventually("the image can be removed") { try await host.run("image", "rm", name).code == 0 }
-    }
-
     @Test("an image of 100,000 files has all of them in its machine", .host)
     func manyFiles() async throws {
         let host = try await TestHost.current()
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push(
             "many",
             """
@@ -187,7 +93,7 @@ struct RegistryTests {
     @Test("a program that is linked against musl runs, in an image that has nothing else", .host)
     func musl() async throws {
         let host = try await TestHost.current()
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push(
             "musl",
             """
@@ -220,7 +126,7 @@ struct RegistryTests {
         "a further name boots when the first is gone; prune takes no image that a machine has, and df counts all", .host
     )
     func keeping() async throws {
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push(megabytes: 5)
         let name = "\(registry.host)/test/box:1"
         try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n") { host in
@@ -267,7 +173,7 @@ struct RegistryTests {
 
     @Test("vm create fetches an image that is missing, and says so where no registry has it")
     func fetches() async throws {
-        let registry = try await Registry()
+        let registry = try await TestRegistry()
         try await registry.push()
         try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n") { host in
             let missing = try await host.run("vm", "create", "\(registry.host)/test/none:1")

@@ -1,0 +1,57 @@
+import CoveyModel
+import CoveySystem
+import Testing
+
+/// Gives a suite a host with a network, and a registry with images of Debian's PostgreSQL, nginx, Redis and Python.
+struct SoftwareScope: SuiteTrait, TestScoping {
+    struct Fixture: Sendable {
+        let host: TestHost
+        let network: TestNetwork
+        /// The registry's address.
+        let registry: String
+        /// The images' root file system, which also has the clients.
+        let root: String
+
+        /// Runs a stock client on the host.
+        func client(_ command: String) async throws -> String {
+            try await network.succeed("chroot \(root) env LC_ALL=C \(command)").text
+        }
+    }
+
+    @TaskLocal static var current: Fixture?
+    static let scripts = "\(parentFolder(#filePath))/Images"
+
+    /// Runs a step of an image's build.
+    static func build(_ words: [String]) async throws {
+        let outcome = try await runProgram(words[0], Array(words.dropFirst()), limit: .seconds(900))
+        guard outcome.code == 0 else { throw CoveyError(.failure, "\(words): \(outcome)") }
+    }
+
+    func provideScope(
+        for test: Test, testCase: Test.Case?, performing function: @Sendable () async throws -> Void
+    ) async throws {
+        try await TestNetwork.with { network in
+            let registry = try await TestRegistry(in: network)
+            defer { withExtendedLifetime(registry) {} }
+            let root = "\(registry.folder)/root"
+            try await Self.build([
+                "\(Self.scripts)/base.sh", root, "postgresql-15,nginx-light,redis-server,python3,crun",
+            ])
+            let layout = """
+                install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data
+                install -d -o postgres -g postgres -m 2775 /run/postgresql
+                ln -sf /dev/stdout /var/log/nginx/access.log
+                ln -sf /dev/stderr /var/log/nginx/error.log
+                sed -i 's/error.log;/error.log notice;/' /etc/nginx/nginx.conf
+                """
+            try await Self.build(["chroot", root, "sh", "-ec", layout])
+            let names = ["postgres", "nginx", "redis", "python"]
+            try await Self.build(network.enterHost + ["\(Self.scripts)/publish.py", root, registry.host] + names)
+            try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", in: network) { host in
+                try await host.importKernel()
+                let fixture = Fixture(host: host, network: network, registry: registry.host, root: root)
+                try await Self.$current.withValue(fixture, operation: function)
+            }
+        }
+    }
+}
