@@ -1,4 +1,4 @@
-package import CoveyImages
+internal import CoveyImages
 package import CoveyModel
 internal import CoveySystem
 internal import Glibc

@@ -30,7 +30,7 @@ final class MainProcess {
         }
         if command.identity.user == 0 {
             for stream in 0...2 { dup2(command.descriptors[stream], Int32(stream)) }
-            let block = command.environment.flatMap { Array($0.utf8) + [0] }
+            let block: [UInt8] = command.environment.flatMap { Array($0.utf8) + [0] }
             if covey_show_environment(block, block.count) != 0 { agentLog("\(SystemError("prctl", "PR_SET_MM"))") }
         } else {
             try shareMounts()

@@ -128,7 +128,7 @@ extension MachineLifeChange {
 }
 
 extension Covey_V1_HealthChange {
-    fileprivate init(_ model: HealthChange) {
+    init(_ model: HealthChange) {
         self.init()
         remove = model.isRemoved
         if let action = model.action {
@@ -146,7 +146,7 @@ extension Covey_V1_HealthChange {
 }
 
 extension HealthChange {
-    fileprivate init(_ message: Covey_V1_HealthChange) throws(CoveyError) {
+    init(_ message: Covey_V1_HealthChange) throws(CoveyError) {
         self.init()
         isRemoved = message.remove
         let probe = message.probe

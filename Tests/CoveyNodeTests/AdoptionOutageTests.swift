@@ -23,7 +23,7 @@ private struct ObservedDriver: VMMDriver {
     }
 }
 
-@Suite(.timeLimit(.minutes(10))) struct AdoptionTests {
+@Suite(.timeLimit(.minutes(10))) struct AdoptionOutageTests {
     private static func exec(_ agent: NodeAgent, _ id: MachineID) async throws -> ExecChannel {
         try await agent.exec(
             id, GuestExecRequest(id: "e", program: Program(arguments: ["exit", "3"]), overflow: .block))
