@@ -1,7 +1,10 @@
 package import ArgumentParser
 internal import CoveyModel
 
-extension RawRepresentable where Self: ExpressibleByArgument & CaseIterable, RawValue == String {
+/// An argument with a fixed set of values.
+package typealias EnumerationArgument = CaseIterable & ExpressibleByArgument
+
+extension RawRepresentable where Self: EnumerationArgument, RawValue == String {
     /// Enumerations on the command line ignore letter case.
     package init?(argument: String) { self.init(ignoringCase: argument) }
 }

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import Glibc
+internal import CoveySystem
 
 /// Docker's options that Covey spells differently or lacks.
 enum DockerOptions {
@@ -41,8 +41,7 @@ enum DockerOptions {
         guard parts.count > 1 else { return ["--volume", text.hasPrefix("/") ? "data:\(text)" : "\(text):/data"] }
         let isReadOnly = parts.count > 2 && parts[2].split(separator: ",").contains("ro")
         let pair = "\(parts[0]):\(parts[1])"
-        var facts = stat()
-        if isHostPath(text), stat(parts[0], &facts) == 0, facts.st_mode & S_IFMT == S_IFREG { return ["--file", pair] }
+        if isHostPath(text), (try? FileFacts(parts[0]).kind) == .file { return ["--file", pair] }
         return [isHostPath(text) ? "--share" : "--volume", pair + (isReadOnly ? ":ro" : "")]
     }
 
