@@ -49,7 +49,7 @@ package struct StackField: Sendable {
         self.canonical = canonical
     }
 
-    private func fitting(_ fits: @escaping @Sendable (StackValue, StackValue) -> Bool) -> StackField {
+    func fitting(_ fits: @escaping @Sendable (StackValue, StackValue) -> Bool) -> StackField {
         var field = self
         field.fits = fits
         return field
@@ -111,7 +111,7 @@ extension StackField {
         },
         StackField(
             "command", .list, "nginx", isFixed: true, isCommand: true,
-            about: "The program that is its purpose, and its arguments; the image's without it."),
+            about: "Replaces both the image's entrypoint and its command."),
         StackField(
             "shares", .list, "/srv/site:/var/www:ro", isFixed: true,
             about: "Folders of the host and where the machine sees them: HOSTDIR:PATH[:ro]."

@@ -102,7 +102,7 @@ package struct StackFile {
                     key, "a \(singular) has no \(word)",
                     remedy: StackHint.forKey(word, known: kind.fields.map(\.name)))
             }
-            if value.isNothing || value.scalar?.string == "" { continue }
+            if value.isNothing || (value.scalar?.string == "" && word != "entrypoint") { continue }
             fields[word] = try self.value(value, field)
         }
         for field in kind.fields where field.isRequired && fields[field.name] == nil {
@@ -111,6 +111,19 @@ package struct StackFile {
         }
         if kind == .images && fields.count != 1 {
             throw refusal(key, "image \(name) needs one origin", remedy: "write pull: REFERENCE or build: debian")
+        }
+        if fields["command"] != nil, fields["args"] != nil {
+            throw refusal(
+                key, "machine \(name) has both command and args",
+                remedy: "use args to keep the image's entrypoint, or command to replace it")
+        }
+        // A VM stores one list of arguments, so that is what is compared.
+        if case .list(var words)? = fields.removeValue(forKey: "entrypoint") {
+            if case .list(let rest)? = fields.removeValue(forKey: "args") ?? fields["command"] { words += rest }
+            guard !words.isEmpty else {
+                throw refusal(key, "machine \(name) has an empty entrypoint and no command", remedy: "add command: […]")
+            }
+            fields["command"] = .list(words)
         }
         return StackResource(kind, name, fields)
     }
@@ -183,7 +196,10 @@ package struct StackFile {
             return words
         }
         var items = node.sequence.map { Array($0) } ?? [node]
-        if node.mapping != nil {
+        if node.mapping != nil, field.name == "ulimits" {
+            items = []
+            for (key, value) in try map(node, field.name) { items.append(try ulimit(key, value, field)) }
+        } else if node.mapping != nil {
             let entries = try map(node, field.name)
             guard entries.allSatisfy({ $0.value.isNothing || $0.value.mapping?.isEmpty == true }) else {
                 throw wrong(node, field)
@@ -193,6 +209,20 @@ package struct StackFile {
         var texts: [String] = []
         for item in items { texts += try canonical(item, field) }
         return texts
+    }
+
+    /// `nofile: 1024` or `nofile: {soft: 1024, hard: 4096}` as an item of a list.
+    private func ulimit(_ key: Yams.Node, _ value: Yams.Node, _ field: StackField) throws(CoveyError) -> Yams.Node {
+        var limit = value.scalar?.string ?? ""
+        if value.scalar == nil {
+            let bounds = try pairs(value, field)
+            guard bounds.count == 2, let soft = bounds["soft"], let hard = bounds["hard"] else {
+                throw wrong(value, field)
+            }
+            limit = "\(soft):\(hard)"
+        }
+        let name = try string(key, "a key")
+        return .scalar(.init("\(name)=\(limit)", .implicit, .plain, key.mark))
     }
 
     private func canonical(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String] {

@@ -5,7 +5,7 @@ enum StackHint {
     /// Keys of Compose files and names of options, with the key that a stack has instead.
     private static let synonyms = [
         "services": "machines", "vms": "machines", "name": "stack", "environment": "env", "depends_on": "after",
-        "mem_limit": "memory", "working_dir": "workdir", "healthcheck": "health", "publish": "ports", "cmd": "command",
+        "mem_limit": "memory", "working_dir": "workdir", "healthcheck": "health", "publish": "ports", "cmd": "args",
     ]
 
     /// The remedy for an unknown key.

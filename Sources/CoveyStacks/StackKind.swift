@@ -18,7 +18,7 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .networks: StackField.ofNetworks
         case .volumes: StackField.ofVolumes
         case .images: StackField.ofImages
-        case .machines: StackField.ofMachines
+        case .machines: StackField.ofMachines + StackField.ofProcesses
         }
     }
 

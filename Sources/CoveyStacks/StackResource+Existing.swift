@@ -32,7 +32,9 @@ extension StackResource {
     }
 
     /// What exists, as a stack would declare it.
-    package init(_ machine: VirtualMachine) {
+    ///
+    /// - Parameter entrypoint: That of its image, which `args` follows.
+    package init(_ machine: VirtualMachine, entrypoint: [String] = []) {
         let spec = machine.spec
         var fields: [String: StackValue] = [
             "image": .text(spec.image), "cpus": .number(Int64(spec.cpus)), "memory": .text(spec.memory.description),
@@ -62,6 +64,19 @@ extension StackResource {
         fields["ports"] = .list(spec.ports.map(\.description).sorted())
         fields["env"] = .map(spec.environment)
         fields["command"] = .list(spec.program?.arguments ?? [])
+        if let words = spec.program?.arguments, words.starts(with: entrypoint) {
+            fields["args"] = .list(Array(words.dropFirst(entrypoint.count)))
+        }
+        if let runtime = spec.runtime {
+            fields["user"] = runtime.user.map { .text($0) }
+            fields["workdir"] = runtime.workingDirectory.map { .text($0) }
+            fields["hostname"] = runtime.hostname.map { .text($0) }
+            fields["tmpfs"] = .list(runtime.tmpfs.map(\.description).sorted())
+            fields["ulimits"] = .list(runtime.ulimits.map(\.description).sorted())
+            fields["sysctls"] = runtime.sysctls.map { .map($0) }
+            fields["stopSignal"] = runtime.stopSignal.map { .text($0) }
+            fields["noInit"] = .flag(runtime.noInit)
+        }
         fields["shares"] = .list(spec.shares.map(\.text))
         self.init(.machines, machine.metadata, fields)
         unsaid = Self.unsaid(spec)

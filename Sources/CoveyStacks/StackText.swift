@@ -22,6 +22,8 @@ extension Stack {
                     }
                 case .machines:
                     resource.dropChosen()
+                    // The command includes them.
+                    resource.fields["args"] = nil
                     if !resource.unsaid.isEmpty {
                         let what = resource.unsaid.joined(separator: ", ")
                         notes.append("machine \(resource.name) has what no stack can say: \(what)")

@@ -15,8 +15,12 @@ struct StackApplication: Sendable {
         let volumes = try await client.listVolumes().filter { !$0.spec.deleting }
         let images = try await client.listImages()
         let machines = try await client.listMachines().filter { !$0.spec.deleting }
+        let declared = machines.map { machine in
+            let image = images.first { $0.metadata.id == machine.spec.imageID }
+            return StackResource(machine, entrypoint: image?.status.configuration.entrypoint ?? [])
+        }
         return networks.map { StackResource($0) } + volumes.map { StackResource($0) }
-            + images.map { StackResource($0) } + machines.map { StackResource($0) }
+            + images.map { StackResource($0) } + declared
     }
 
     /// Does one step; a dry run only has the daemon check what it can. Returns what of it waits for the next start.
@@ -50,9 +54,13 @@ struct StackApplication: Sendable {
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: try await makeImage(resource)
         case .machines:
-            let request = resource.machineRequest(stack: stack)
+            var request = resource.machineRequest(stack: stack)
             for folder in request.shares { _ = try SharePlace(named: folder) }
-            _ = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
+            let image = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
+            if var words = resource.list("args"), !words.isEmpty {
+                if let image, let known = try await client.configuration(of: image) { words = known.entrypoint + words }
+                request.program = Program(arguments: words)
+            }
             let made = try await client.createMachine(request)
             try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
         }
@@ -66,6 +74,12 @@ struct StackApplication: Sendable {
         for attachment in request.networks ?? [] { _ = try await client.network(attachment.network) }
         for mount in request.volumes { _ = try await client.volume(mount.volume) }
         try await MissingImage(name: request.image, quiet: quiet).require(client)
+        // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
+        var trial = MachineRequest(image: request.image)
+        (trial.runtime, trial.environment) = (request.runtime, request.environment)
+        (trial.cpus, trial.memory, trial.disk) = (request.cpus, request.memory, request.disk)
+        (trial.kernel, trial.networks) = (request.kernel, [])
+        _ = try await client.createMachine(trial, dryRun: true)
     }
 
     private func makeImage(_ resource: StackResource) async throws {

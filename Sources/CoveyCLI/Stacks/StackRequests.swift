@@ -20,6 +20,7 @@ extension StackResource {
         request.networks = list("networks")?.compactMap { NetworkAttachment($0) }
         request.ports = (list("ports") ?? []).compactMap { PublishedPort($0) }
         if case .policy(let policy)? = text("egress").flatMap({ EgressChoice($0) }) { request.egress = policy }
+        request.runtime = runtime.unlessDefault
         request.environment = map("env") ?? [:]
         request.description = text("description")
         if let action = text("health").flatMap({ Probe.Action($0) }) {
@@ -38,6 +39,19 @@ extension StackResource {
             request.readyProbe = Probe(ready)
         }
         return request
+    }
+
+    private var runtime: RuntimeOptions {
+        var runtime = RuntimeOptions()
+        runtime.user = text("user")
+        runtime.workingDirectory = text("workdir")
+        runtime.hostname = text("hostname")
+        runtime.tmpfs = (list("tmpfs") ?? []).compactMap { try? TmpfsMount(text: $0) }
+        runtime.ulimits = (list("ulimits") ?? []).compactMap { try? ResourceLimit(text: $0) }
+        runtime.sysctls = map("sysctls")
+        runtime.stopSignal = text("stopSignal")
+        runtime.noInit = flag("noInit") == true
+        return runtime
     }
 
     /// The request for a network.
@@ -67,7 +81,7 @@ extension StackResource {
         if case .number(let number)? = fields[field] { Int(number) } else { nil }
     }
 
-    private func list(_ field: String) -> [String]? { if case .list(let list)? = fields[field] { list } else { nil } }
+    func list(_ field: String) -> [String]? { if case .list(let list)? = fields[field] { list } else { nil } }
 
     private func map(_ field: String) -> [String: String]? {
         if case .map(let map)? = fields[field] { map } else { nil }
