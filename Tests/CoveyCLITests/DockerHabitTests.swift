@@ -51,7 +51,8 @@ import Testing
             ("run -v /etc/passwd:/p x", "run --file /etc/passwd:/p x"),
             ("run --mount type=volume,src=d,dst=/d,readonly x", "run --volume d:/d:ro x"),
             ("run --net=a --privileged --memroy 1G -rm x", "run --network a --memory 1G --rm x"),
-            ("run --it x", "run -it x"), ("run -p 80 x", "run -p 80:80 x"), ("run --cpus 1.5 x", "run --cpus 2 x"),
+            ("run x -m venv", "run x -- -m venv"), ("run -h a x", "run --hostname a x"), ("run --it x", "run -it x"),
+            ("run -p 80 x", "run -p 80:80 x"), ("run --cpus 1.5 x", "run --cpus 2 x"),
             ("logs --since 10 a", "logs --since 10s a"), ("inspect -f {{.Id}} a", "inspect -o json a"),
             ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec a --user b id"),
         ])

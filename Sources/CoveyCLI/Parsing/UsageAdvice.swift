@@ -13,6 +13,8 @@ struct UsageAdvice {
     private(set) var path: [String] = []
     /// The corrected arguments.
     private(set) var suggestion: [String]?
+    /// Where the words after the image or the VM start.
+    private var targetEnd: Int?
 
     init(_ arguments: [String]) {
         guard let invocation = correctingVerb(Invocation(arguments)), let table = try? OptionTable(invocation.command),
@@ -26,6 +28,12 @@ struct UsageAdvice {
                 words[index] = value
                 candidates.append(words)
             }
+        }
+        // In `run python -m venv`, -m is meant for the entrypoint.
+        if invocation.createsMachine, let end = targetEnd, !options.words.contains("--") {
+            var words = options.words
+            words.insert("--", at: end)
+            candidates.append(words)
         }
         if path == ["volume", "create"] { candidates.append(options.words + ["--size", "10G"]) }
         if path == ["vm", "wait"] { candidates.append(options.words + ["--for", "exit"]) }
@@ -91,6 +99,7 @@ struct UsageAdvice {
             guard isOption else {
                 hasTarget = invocation.takesCommand
                 words.append(word)
+                targetEnd = words.count
                 continue
             }
             let name = String(word.prefix { $0 != "=" })
