@@ -50,7 +50,7 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
     func stopped() throws {
         let fields = try Self.plan(Self.machine(.stopped), Self.everything)
         #expect(fields.count == 14)
-        #expect(fields.values.allSatisfy { $0.applies == .now && $0.reason == nil })
+        #expect(fields.values.allSatisfy { $0.applies == .now && ($0.reason == nil || $0.field == "disk") })
         #expect(fields["cpus"] == FieldChange(field: "cpus", from: "2", to: "4"))
         #expect(fields["disk"]?.from == "default" && fields["disk"]?.to == "2G")
         #expect(fields["disk"]?.reason == "a disk that already has the default 10G keeps that size")
