@@ -65,7 +65,9 @@ extension VirtualMachine {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }
         }
         let disks = spec.volumes.map(\.path) + [spec.scratch?.path].compactMap { $0 }
-        let mounts = disks + spec.shares.map(\.path) + ["/dev", "/proc", "/sys"]
+        var mounts: [String] = disks + ["/dev", "/proc", "/sys"]
+        mounts += spec.shares.map(\.path)
+        if let runtime = spec.runtime { mounts += runtime.tmpfs.map(\.path) }
         let mount = mounts.filter { parts.starts(with: $0.split(separator: "/")) }.max { $0.count < $1.count }
         guard let mount, !disks.contains(mount) else { return }
         let share = spec.shares.first { $0.path == mount }
