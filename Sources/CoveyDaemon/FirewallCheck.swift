@@ -1,5 +1,6 @@
 internal import CoveyHostNetwork
 internal import CoveyModel
+internal import CoveySystem
 
 /// The doctor's check of the host's iptables rules, and its repair. Both block and need root.
 package enum FirewallCheck {

@@ -65,7 +65,8 @@ struct KernelStoreTests {
         #expect(networkNames.last == "virtio_net" && networkNames.contains("net_failover"))
         #expect(Set(names + networkNames).count == names.count + networkNames.count)
         let plug = String(decoding: found["covey/plug"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
-        #expect(plug.map(ModuleTree.name(of:)).last == (isModular ? "virtio_pci" : nil) && !names.contains("virtio_pci"))
+        #expect(
+            plug.map(ModuleTree.name(of:)).last == (isModular ? "virtio_pci" : nil) && !names.contains("virtio_pci"))
         let vsock = String(decoding: found["covey/vsock"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
         #expect(vsock.map(ModuleTree.name(of:)).last == "vmw_vsock_virtio_transport")
         for path in list + network + plug + vsock {
