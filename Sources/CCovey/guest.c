@@ -355,6 +355,8 @@ int64_t covey_since_boot(void) {
 // not mounted, as in an initramfs. Its crash reporter could not run there either.
 __attribute__((constructor(101))) static void spare_runtime_paths(int count, char **arguments) {
     if (getpid() != 1 || count < 1) return;
+    // The init of a PID namespace needs no Swift runtime, which could not find its arguments after setenv anyway.
+    if (count == 2 && strcmp(arguments[1], "--namespace-init") == 0) covey_namespace_init();
     first_argument = arguments[0];
     setenv("SWIFT_ROOT", "/", 0);
     setenv("SWIFT_BACKTRACE", "enable=no", 0);

@@ -14,7 +14,6 @@ package enum Agent {
             covey_raise_limits()
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }
-        if CommandLine.arguments.dropFirst().first == MainProcess.initArgument, getpid() == 1 { covey_namespace_init() }
         guard getpid() == 1 else {
             agentLog("this program is a machine's first process and does nothing elsewhere")
             return 2

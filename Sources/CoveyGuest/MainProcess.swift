@@ -7,7 +7,7 @@ internal import Glibc
 /// For root the agent is that PID 1. Other users cannot open the agent's `/proc/1/fd`, so they get a PID namespace with
 /// a minimal init. With `noInit` the command itself is the namespace's first process.
 final class MainProcess {
-    /// The argument that makes the agent's binary the minimal init.
+    /// The argument that makes the agent's binary the minimal init; a constructor in guest.c reads it.
     static let initArgument = "--namespace-init"
 
     private let noInit: Bool

@@ -222,12 +222,13 @@ extension MachineWorker {
         await endCopying()
         await endForking()
         await endMerging()
+        let refusal = run?.refused
         await run?.release()
         run = nil
         link = nil
         try await cleanUp(machine.status.runGeneration)
         try host.faults.reach("delete.cleaned")
-        try await channels.finishAll(id, code: machine.status.exitCode ?? 137)
+        try await channels.finishAll(id, code: machine.status.exitCode ?? 137, reason: refusal)
         try await channels.forget(id)
         try await host.disks.remove(at: host.layout.disk(id))
         try host.faults.reach("delete.disk")

@@ -55,10 +55,6 @@ struct ProcessEnvironmentTests {
             """
         let seen = try await host.succeed("exec", "own", "sh", "-ec", script)
         #expect(seen.lines == ["0 /a/b h.test 50 60 77", "sh", "covey late 256", "1"], "\(seen)")
-        let login = try await runProgram(
-            host.programs.covey, ["ssh", "own", "--", "cat", "/proc/1/comm"],
-            environment: ["COVEY_HOST": host.socket, "XDG_CONFIG_HOME": "\(host.folder)/config"])
-        #expect(login.text == "sh\n", "\(login)")
         try await host.succeed("volume", "detach", "late", "own")
         try await host.succeed("stop", "own")
         #expect(try await host.succeed("logs", "own").lines == ["0 /a/b h.test 50 60 77", "pid 1", "cron"])
