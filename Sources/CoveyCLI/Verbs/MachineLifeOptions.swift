@@ -71,6 +71,15 @@ struct HealthOptions: ParsableArguments, Sendable {
     @Option(name: .customLong("health-action"), help: "What happens then: none, or restart with back-off.")
     var then: HealthAction?
 
+    /// Puts them into a request: as its own check, or as changes to the image's.
+    func apply(to request: inout MachineRequest) throws {
+        if let change = self.change(), change.action != nil {
+            request.health = try change.applied(to: nil)
+        } else if let change = self.change() {
+            request.imageHealth = change.isRemoved ? .removal : change
+        }
+    }
+
     /// What they change; nil where none is there.
     func change() -> HealthChange? {
         var change = HealthChange()
@@ -88,10 +97,8 @@ struct HealthOptions: ParsableArguments, Sendable {
     }
 }
 
-/// What `run` and `vm create` say of when a machine ends, starts and counts as well.
+/// What `run` and `vm create` say of when a machine ends and starts.
 struct MachineLifeOptions: ParsableArguments, Sendable {
-    @OptionGroup var health: HealthOptions
-
     @Option(help: "The daemon deletes it so long after it was made, such as 2h.")
     var ttl: TimeOrNone?
 
@@ -110,11 +117,6 @@ struct MachineLifeOptions: ParsableArguments, Sendable {
 
     /// Puts them into a request.
     func apply(to request: inout MachineRequest) throws {
-        if let change = health.change(), change.action != nil {
-            request.health = try change.applied(to: nil)
-        } else if let change = health.change() {
-            request.imageHealth = change.isRemoved ? .removal : change
-        }
         request.ttl = ttl?.duration
         request.idleStop = idleStop?.duration
         request.startAtBoot = startAtBoot

@@ -70,6 +70,7 @@ struct MachineOptions: ParsableArguments, Sendable {
 
     @Flag(help: "Keep it from being deleted until that is taken back (vm protect --off).")
     var protect = false
+    @OptionGroup var health: HealthOptions
     @OptionGroup var life: MachineLifeOptions
     @OptionGroup var runtime: MachineRuntimeOptions
 
@@ -115,6 +116,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         request.accel = accel
         request.ready = ready?.check
         request.readyProbe = ready?.probe
+        try health.apply(to: &request)
         try life.apply(to: &request)
         try runtime.apply(to: &request)
         request.noStart = noStart
