@@ -95,8 +95,9 @@ extension Rig {
     func volume() async throws {
         try await Rig.with { rig in
             let agent = try rig.start()
-            let (data, _) = try await rig.repositories.volumes.create(
+            let (data, creation) = try await rig.repositories.volumes.create(
                 .standard, name: "data", spec: VolumeSpec(size: .mebibytes(16)), node: rig.node, requestID: "data")
+            #expect(try await rig.wait(creation).status.state == .succeeded)
             let mount = VolumeMount(volume: "data", volumeID: data.metadata.id, path: "/data", readOnly: false)
             let copy = try await OpenCopy(agent, try await rig.finishedJob(volumes: [mount]))
             let (_, snapshot) = try await rig.repositories.volumes.create(
