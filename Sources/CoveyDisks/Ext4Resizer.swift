@@ -30,6 +30,8 @@ package struct Ext4Resizer: FileSystemResizer {
             max(needed, image) < .defaultRootDisk
         else { return true }
         do {
+            // The inode tables of the groups that go away take up the first group until a resize has finished.
+            try await resize(file, to: ByteCount(max(needed, image).bytes + (64 << 20)))
             try await resize(file, to: max(needed, image))
             try await FileSystemCheck(subject: "the resized disk", pool: pool).run(file)
             return true
