@@ -71,7 +71,7 @@ extension MachineWorker {
         for operation in operations.values.sorted(by: { $0.metadata.id < $1.metadata.id }) {
             let kept = operation.status.state
             try await update(operation) { status in
-                status.state = operation.spec.kind == .deleteMachine ? .succeeded : .cancelled
+                status.state = operation.spec.kind.stateOnceDeleted
                 if kept.isFinal { status.state = kept }
             }
         }
@@ -229,5 +229,12 @@ extension Operation {
             .resizeVolume, .deleteVolume, .deleteSnapshot:
             return nil
         }
+    }
+}
+
+extension OperationKind {
+    /// How an unfinished operation ends when its VM is deleted. A stop has succeeded: with `--rm`, it is the cause.
+    var stateOnceDeleted: OperationState {
+        self == .deleteMachine || self == .stopMachine || self == .killMachine ? .succeeded : .cancelled
     }
 }

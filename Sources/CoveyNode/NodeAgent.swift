@@ -197,7 +197,7 @@ package final class NodeAgent: Sendable {
             _ = early.take(id)
             do {
                 try await host.repositories.operations.updateStatus(operation.metadata.id) { status in
-                    status.state = operation.spec.kind == .deleteMachine ? .succeeded : .cancelled
+                    status.state = operation.spec.kind.stateOnceDeleted
                 }
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
                 return
