@@ -97,7 +97,8 @@ package struct MemberFolder: Hashable, Sendable {
 
     /// The member's program, arguments first.
     ///
-    /// Paths are relative to the folder: the user may not pass the ones above it.
+    /// Paths are relative to the folder: the user may not pass the ones above it. etcd 3.5 resolves a relative data
+    /// directory through those, so that path goes through `/proc/self/cwd`.
     ///
     /// - Parameter alone: Whether it goes on without the members that it knows of, once.
     static func arguments(
@@ -106,7 +107,7 @@ package struct MemberFolder: Hashable, Sendable {
         let near = "https://\(member.near)"
         let client = member.host.map { "https://\(EtcdEndpoint(host: $0, port: member.clientPort))" } ?? near
         return [
-            program, "--name", member.name, "--data-dir", "data", "--listen-client-urls",
+            program, "--name", member.name, "--data-dir", "/proc/self/cwd/data", "--listen-client-urls",
             client == near ? near : "\(near),\(client)", "--advertise-client-urls", client, "--listen-peer-urls",
             member.peer, "--initial-advertise-peer-urls", member.peer,
             "--initial-cluster", member.cluster, "--initial-cluster-state", member.joins ? "existing" : "new",

@@ -205,7 +205,8 @@ extension EtcdMember {
             SpawnRequest(
                 name: name,
                 arguments: [
-                    tool, "snapshot", "restore", "recovery.db", "--data-dir", "recovery.new", "--name", record.name,
+                    tool, "snapshot", "restore", "recovery.db", "--data-dir", "/proc/self/cwd/recovery.new",
+                    "--name", record.name,
                     "--initial-cluster", record.cluster, "--initial-cluster-token", record.token,
                     "--initial-advertise-peer-urls", record.peer,
                 ], environment: ["PATH": "/usr/bin:/bin", "ETCDCTL_API": "3"], workingDirectory: folder.path,
