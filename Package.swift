@@ -155,7 +155,10 @@ let assembly: [Target] = [
         ])
 ]
 
-let commit = Context.gitInformation.map { $0.currentCommit + ($0.hasUncommittedChanges ? "-dirty" : "") } ?? ""
+// COVEY_COMMIT names the commit of a source archive, which has no git history.
+let commit =
+    Context.environment["COVEY_COMMIT"]
+    ?? Context.gitInformation.map { $0.currentCommit + ($0.hasUncommittedChanges ? "-dirty" : "") } ?? ""
 
 let executables: [Target] = [
     .target(name: "CBuild", cSettings: [.define("COVEY_COMMIT", to: "\"\(commit)\"")]),
