@@ -186,7 +186,6 @@ let beside: [Target] = [
         "CoveyTesting",
         [
             "CoveyStore", "CoveyVMM", "CoveyImages", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel", "CoveySystem",
-            yams,
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyImages", "CoveyModel", "CoveySystem"]),
@@ -221,8 +220,8 @@ let beside: [Target] = [
         "CoveyCloudHypervisorTests",
         [
             "CoveyCloudHypervisor", "CoveyGuestChannel", "CoveyGuestProtocol", "CoveyVMM", "CoveyModel", "CoveySystem",
-            "CoveyTesting", yams,
-        ], exclude: ["Description"]),
+            "CoveyTesting",
+        ], exclude: ["api.txt"]),
     tests("CoveyQEMUTests", ["CoveyQEMU", "CoveyVMM", "CoveyModel", "CoveySystem", "CoveyTesting", "CCovey"]),
     tests(
         "CoveyDisksTests",
@@ -242,7 +241,7 @@ let beside: [Target] = [
     tests(
         "CoveyFirecrackerTests",
         ["CoveyFirecracker", "CoveyVMM", "CoveyTesting", "CoveyModel", "CoveySystem"],
-        exclude: ["Resources"]),
+        exclude: ["api.txt"]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
     tests("CoveyNamesTests", ["CoveyNames", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),

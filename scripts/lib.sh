@@ -5,7 +5,7 @@ run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-st
     debian-archive-keyring ca-certificates)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl rsync attr libcap2-bin curl
-    etcd-server etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv)
+    etcd-server etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }
@@ -48,7 +48,7 @@ need_root() {
     [ "$(id -u)" = 0 ] && return
     command -v sudo >/dev/null || fail "this needs root" "run it as root, or install sudo"
     local name kept=("PATH=$PATH")
-    for name in COVEY_HOST COVEY_ROOT COVEY_BUILD SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
+    for name in COVEY_HOST COVEY_ROOT COVEY_BUILD COVEY_SEED COVEY_VMM_APIS SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
         if [ -n "${!name:-}" ]; then kept+=("$name=${!name}"); fi
     done
     # A proxy URL may hold a password, so it stays out of the arguments, which sudo logs.

@@ -80,8 +80,8 @@ struct LaunchTests {
             #expect(request.groups == [107])
             #expect(request.isolatesNetwork == (interfaces == 0))
             #expect(request.console?.number == 1)
-            let known = try #require(try PretendVMM.beyond.get()["arguments"]?.elements)
-            let options = known.flatMap { [$0["option"]?.text, $0["value"]?.text].compactMap { $0 } }
+            // Source: Cloud Hypervisor v53.0, cloud-hypervisor/src/main.rs, docs/event-monitor.md and docs/seccomp.md.
+            let options = ["--api-socket", "fd=10", "--event-monitor", "fd=2", "--seccomp", "true"]
             #expect(request.arguments == ["/bin/true"] + options)
         }
     }

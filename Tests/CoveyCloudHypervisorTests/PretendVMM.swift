@@ -1,8 +1,8 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Foundation
 import Synchronization
-import Yams
 
 /// Plays Cloud Hypervisor's state machine behind the published description, and notes every request that is not in it.
 /// No guest is behind it. What it answers in the wrong state is what the program's source says: 404 where there is no
@@ -22,9 +22,7 @@ final class PretendVMM: Sendable {
         var end: (@Sendable (Int32) -> Void)?
     }
 
-    /// The published description, and what goes beyond it.
-    static let description = Result { try APIDescription(text("cloud-hypervisor.yaml")) }
-    static let beyond = Result { JSONValue(yaml: try Yams.load(yaml: text("beyond.yaml"))) ?? .null }
+    private static let table = Result { try APITable(try readText(parentFolder(#filePath) + "/api.txt")) }
 
     private let machine = Mutex(Machine())
     private let log: @Sendable (String) -> Void
@@ -36,16 +34,11 @@ final class PretendVMM: Sendable {
         self.log = log
     }
 
-    static func text(_ name: String) throws -> String {
-        let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("Description")
-        return try String(contentsOf: folder.appendingPathComponent(name), encoding: .utf8)
-    }
-
     // MARK: what tests look at and do
 
     var requests: [StrictRequest] { machine.withLock { $0.requests } }
     var actions: [String] { requests.map(\.action) }
-    /// What was sent that neither the description nor the list beyond it has.
+    /// What was sent that the table does not have.
     var violations: [String] { machine.withLock { $0.violations } }
     var state: State? { machine.withLock { $0.state } }
     var taps: Int { machine.withLock { $0.taps } }
@@ -89,52 +82,18 @@ final class PretendVMM: Sendable {
     func answer(_ request: StrictRequest) -> (status: Int, body: [UInt8]) {
         machine.withLock { $0.requests.append(request) }
         do {
-            let description = try Self.description.get()
-            guard request.path.hasPrefix(description.prefix),
-                let methods = description.operations(String(request.path.dropFirst(description.prefix.count)))
-            else { return violated(404, request, "no such path", ["Not Found"]) }
-            guard let operation = methods[request.method] else {
-                return violated(400, request, "no such method", ["Bad Request"])
-            }
-            guard try request.descriptors == Self.descriptors(request, description) else {
+            let table = try Self.table.get()
+            let checked = try table.check(method: request.method, path: request.path, body: request.body ?? [])
+            // The tap is passed by SCM_RIGHTS, which OpenAPI cannot express. Source: vmm/src/api/http/http_endpoint.rs.
+            guard request.descriptors == (request.action == "vm.add-net" ? 1 : 0) else {
                 return violated(400, request, "\(request.descriptors) descriptors came along", ["Bad Request"])
             }
-            var body: JSONValue?
-            switch (operation.body, request.body) {
-            case (nil, nil): break
-            case (let schema?, let bytes?):
-                let value = try JSONDecoder().decode(JSONValue.self, from: Data(bytes))
-                let problems = description.problems(value, schema)
-                guard problems.isEmpty else {
-                    return violated(
-                        400, request, problems.joined(separator: ", "), ["Failed to deserialize JSON"] + problems)
-                }
-                body = value
-            case (nil, _?): return violated(400, request, "it takes no body", ["Bad Request"])
-            case (_?, nil): return violated(400, request, "it has no body", ["Bad Request"])
-            }
-            let (status, answer) = act(request.action, body ?? .null)
-            if (200...299).contains(status) {
-                guard let documented = operation.answers[status] else {
-                    throw CoveyError(.internalError, "\(request.action) does not answer \(status)")
-                }
-                if let schema = documented, let problem = description.problems(answer, schema).first {
-                    throw CoveyError(.internalError, "the answer of \(request.action) is wrong: \(problem)")
-                }
-            }
+            let (status, answer) = act(request.action, checked.body ?? .null)
+            if (200...299).contains(status) { try table.check(status: status, response: answer, to: checked) }
             return (status, answer == .null ? [] : Array(try JSONEncoder().encode(answer)))
         } catch {
-            return violated(500, request, "\(error)", ["Internal Server Error"])
+            return violated((error as? CoveyError)?.code == .notFound ? 404 : 400, request, "\(error)", ["Bad Request"])
         }
-    }
-
-    /// How many descriptors may come with a request; the description has none.
-    private static func descriptors(_ request: StrictRequest, _ description: APIDescription) throws -> Int {
-        let known = try beyond.get()["requests"]?.elements ?? []
-        let entry = known.first {
-            $0["method"]?.text == request.method && $0["path"]?.text.map { description.prefix + $0 } == request.path
-        }
-        return Int(entry?["descriptors"]?.whole ?? 0)
     }
 
     private func violated(

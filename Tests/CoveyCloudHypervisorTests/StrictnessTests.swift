@@ -19,14 +19,6 @@ struct StrictnessTests {
 
     private static let config = #"{"payload":{"kernel":"/k"},"console":{"mode":"Off"},"serial":{"mode":"Tty"}}"#
 
-    @Test("the description is read: all actions below /api/v1")
-    func description() throws {
-        let description = try PretendVMM.description.get()
-        #expect(description.prefix == "/api/v1")
-        #expect(description.paths.count == 31)
-        #expect(try #require(description.operations("/vm.create")?["PUT"]).body != nil)
-    }
-
     @Test(
         "what is not described is refused and noted",
         arguments: [

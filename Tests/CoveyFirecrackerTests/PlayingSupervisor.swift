@@ -81,7 +81,7 @@ final class PlayingSupervisor: ProcessSupervisor {
         let play = PlayedFirecracker(folder: request.workingDirectory, pid: pid)
         prepare(play)
         let server = try StrictServer(
-            Published.document(), socket: "\(request.workingDirectory)/api", reactor: reactor
+            Published.table(), socket: "\(request.workingDirectory)/api", reactor: reactor
         ) { play.handle($0) }
         state.withLock { state in
             state.plays.append(play)

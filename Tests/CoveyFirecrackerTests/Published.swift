@@ -3,13 +3,9 @@ import CoveySystem
 import CoveyTesting
 import Testing
 
-/// The description of the API that the project publishes, with what goes beyond it.
+/// The part of Firecracker's published API that the driver uses.
 enum Published {
-    static func document() throws -> APIDocument {
-        let folder = parentFolder(#filePath) + "/Resources"
-        return try APIDocument(
-            try readText("\(folder)/firecracker.yaml"), beyond: try readText("\(folder)/beyond.yaml"))
-    }
+    static func table() throws -> APITable { try APITable(try readText(parentFolder(#filePath) + "/api.txt")) }
 }
 
 /// Expects an error of a kind, and gives it back.

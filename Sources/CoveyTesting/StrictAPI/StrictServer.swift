@@ -19,7 +19,7 @@ package struct APIAnswer: Hashable, Sendable {
     }
 }
 
-/// A server of HTTP/1.1 on a Unix socket that lets through to its handler only what a published document allows, in the
+/// A server of HTTP/1.1 on a Unix socket that lets through to its handler only what an API table allows, in the
 /// order in which it came, one request at a time, as the VMMs' own servers do.
 package final class StrictServer: Sendable {
     private struct State {
@@ -30,7 +30,7 @@ package final class StrictServer: Sendable {
         var isStopped = false
     }
 
-    private let document: APIDocument
+    private let table: APITable
     private let reactor: Reactor
     private let listener: SharedDescriptor
     private let refuse: @Sendable (String) -> APIAnswer
@@ -45,13 +45,13 @@ package final class StrictServer: Sendable {
     ///   - handler: Plays the VMM's states; called for allowed requests alone.
     /// - Throws: `SystemError` where the socket cannot be made.
     package init(
-        _ document: APIDocument, socket: String, reactor: Reactor,
+        _ table: APITable, socket: String, reactor: Reactor,
         refuse: @escaping @Sendable (String) -> APIAnswer = {
             APIAnswer(400, .object(["fault_message": .string($0)]))
         },
         handler: @escaping @Sendable (APIRequest) async -> APIAnswer
     ) throws {
-        self.document = document
+        self.table = table
         self.reactor = reactor
         self.refuse = refuse
         self.handler = handler
@@ -61,10 +61,10 @@ package final class StrictServer: Sendable {
         state.withLock { $0.tasks.append(task) }
     }
 
-    /// The requests that the document allows, in their order.
+    /// The requests that the table allows, in their order.
     package var requests: [APIRequest] { state.withLock { $0.requests } }
 
-    /// Why requests were refused as being against the document; a driver that is right leaves it empty.
+    /// Why requests were refused as being against the table; a driver that is right leaves it empty.
     package var refusals: [String] { state.withLock { $0.refusals } }
 
     /// Ends all connections and takes no more.
@@ -130,7 +130,7 @@ package final class StrictServer: Sendable {
         let words = message.words
         guard words.count == 3 else { return refuse("no request: \(message.first)") }
         do throws(CoveyError) {
-            let request = try document.check(method: String(words[0]), path: String(words[1]), body: message.body)
+            let request = try table.check(method: String(words[0]), path: String(words[1]), body: message.body)
             state.withLock { $0.requests.append(request) }
             return await handler(request)
         } catch {
