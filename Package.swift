@@ -266,7 +266,7 @@ let beside: [Target] = [
     // Real machines, root and the three programs: what a user does, end to end.
     tests(
         "CoveyMachineTests",
-        ["CoveyTesting", "CoveyModel", "CoveySystem", subprocess, "covey"], exclude: ["Internet", "Images"]),
+        ["CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"], exclude: ["Internet", "Images"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.

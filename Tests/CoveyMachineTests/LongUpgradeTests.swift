@@ -3,8 +3,8 @@ import CoveySystem
 import Glibc
 import Testing
 
-/// What the build before this one made. `COVEY_PREVIOUS` names the folder of its programs, which `./test --soak` builds.
-@Suite("An upgrade in place takes over what the version before has started and stored", .tags(.machine), .serialized)
+/// `COVEY_PREVIOUS` names the directory of the latest release's programs, which `./test --soak upgrade` builds.
+@Suite("An upgrade in place takes over what the latest release has started and stored", .tags(.machine), .serialized)
 struct LongUpgradeTests {
     @Test("machines, sessions and records go on; a restarted machine has the new agent")
     func upgrade() async throws {
@@ -29,6 +29,14 @@ struct LongUpgradeTests {
             "vm", "create", "--name", "old", "--label", "tier=web", "--volume", "data:/data", "--restart", "always",
             "busybox")
         try await host.succeed("vm", "create", "--name", "still", "--no-start", "busybox")
+        let stack = "\(host.folder)/stack.yaml"
+        let text = "stack: s\nmachines:\n  source: { image: busybox, memory: 192M, env: { A: b }, restart: always }\n"
+        try writeFileAtomically(stack, Array(text.utf8))
+        try await host.succeed("apply", "-f", stack)
+        try await host.succeed("exec", "source", "--", "sh", "-c", "echo memory > /dev/shm/mark; echo disk > /mark")
+        try await host.succeed("vm", "create", "--name", "asleep", "busybox")
+        let asleep = try await host.bootID("asleep")
+        try await host.succeed("vm", "suspend", "asleep")
         let script = "i=0; while [ $i -lt 600 ]; do echo line $i; i=$((i+1)); usleep 50000; done; exit 6"
         let exec = try #require(try await host.succeed("exec", "-d", "old", "--", "sh", "-c", script).lines.first)
         let before = try await host.inspect("old")
@@ -58,5 +66,17 @@ struct LongUpgradeTests {
         #expect(try await host.succeed("exec", "old", "--", "cat", "/data/file").text == "kept\n")
         try await host.succeed("vm", "start", "still")
         try await host.succeed("vm", "rm", "-f", "still")
+        try await host.succeed("vm", "resume", "asleep")
+        #expect(try await host.bootID("asleep") == asleep)
+
+        #expect(try await host.succeed("apply", "-f", stack).lines.last?.hasPrefix("keep") == true)
+        try await host.succeed("fork", "source", "--name", "forked")
+        try await host.succeed("snapshot", "create", "source", "saved")
+        try await host.succeed("snapshot", "restore", "saved", "--as", "restored")
+        for name in ["source", "forked", "restored"] {
+            #expect(try await host.guest(name, "hostname; cat /dev/shm/mark /mark").lines == [name, "memory", "disk"])
+        }
+        try await host.succeed("vm", "rm", "-f", "restored")
+        try await host.succeed("snapshot", "rm", "saved")
     }
 }
