@@ -94,25 +94,47 @@ need_packages() {
     rm -f "$log"
 }
 
-# Installs ruff, which Debian 12 does not package, into .build/linters.
-need_ruff() {
-    local version=0.17.5
-    [ "$(.build/linters/bin/ruff --version 2>/dev/null)" = "ruff $version" ] && return
-    say "install ruff $version"
-    python3 -m venv .build/linters && .build/linters/bin/pip install -q --disable-pip-version-check "ruff==$version" ||
-        fail "ruff could not be installed" "check that pip can reach its package index"
+# Installs ruff and mypy into .build/linters.
+need_linters() {
+    local linters=(ruff==0.17.5 mypy==2.5.0)
+    [ "$(cat .build/linters/versions 2>/dev/null)" = "${linters[*]}" ] && return
+    say "install ${linters[*]}"
+    python3 -m venv .build/linters && .build/linters/bin/pip install -q --disable-pip-version-check "${linters[@]}" ||
+        fail "the linters could not be installed" "check that pip can reach its package index"
+    echo "${linters[*]}" >.build/linters/versions
 }
 
-# A build's output without its thousand lines of progress: errors, and how it ended.
-build_log() { grep -vE 'in statically linked applications requires|is dangerous, better use|^Another instance of SwiftPM|^\[[0-9]+/[0-9]+\]|which are unhandled; explicitly declare|^    /.*/checkouts/|^(Fetching|Fetched|Computing|Computed|Creating|Working|Resolved)' || true; }
+# Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.
+build_progress() {
+    local line rest="" step="resolving dependencies" start=$SECONDS shown=$SECONDS
+    while true; do
+        if IFS= read -r -t 5 line; then
+            line=$rest$line rest=""
+            case $line in "["[0-9]*) step=$line ;; esac
+            printf '%s\n' "$line"
+        elif [ $? -gt 128 ]; then
+            rest+=$line
+        else
+            return 0
+        fi
+        if [ $((SECONDS - shown)) -ge 30 ]; then
+            shown=$SECONDS
+            printf '    %d:%02d %.70s\n' $(((shown - start) / 60)) $(((shown - start) % 60)) "$step"
+        fi
+    done
+}
+
+# A build's output without its thousand steps: progress, errors, and how it ended.
+build_log() { build_progress | grep --line-buffered -vE 'in statically linked applications requires|is dangerous, better use|^Another instance of SwiftPM|^\[[0-9]+/[0-9]+\]|which are unhandled; explicitly declare|^    /.*/checkouts/|^(Fetching|Fetched|Computing|Computed|Creating|Working|Resolved)' || true; }
 
 # Builds the programs, or takes those of a debug build, and puts them without symbols into a folder.
 #
-#   build_programs release|debug FOLDER
+#   build_programs release|debug|test FOLDER
 build_programs() {
     local build=$1 target=$2 folder=.build/$1 program
+    [ "$build" != test ] || folder=.build-test/release
     if [ "$build" = release ]; then
-        say "build (10 minutes or more on 2 cores the first time)"
+        say "build (about 26 minutes on 2 cores the first time)"
         # The two static programs come one after the other: a build of all would link the daemon statically, too.
         for program in covey covey-guard covey-guest; do
             say "build $program"

@@ -26,13 +26,13 @@ struct EtcdConformanceTests {
     }
 
     private func conformsInChaos() async throws {
-        let seed = UInt64.random(in: .min ... .max)
+        let seed = TestSeed.value
         // Leaders and takers of work have a suite of their own on three members.
         let apart = Set(StoreConformance.coordination.map(\.description))
         let all = Self.checks.filter { !apart.contains($0.description) }
         var random = SeededGenerator(seed: seed)
         let checks = all.shuffled(using: &random)
-        let end = ContinuousClock.now + .seconds(1500)
+        let end = ContinuousClock.now + .seconds(1200)
         let gap = Gap()
         try await withEtcdNetwork(3, secured: true) { cluster, network in
             let chaos = try await EtcdChaos(

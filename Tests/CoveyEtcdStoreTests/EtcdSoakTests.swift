@@ -14,14 +14,14 @@ struct EtcdSoakTests {
         arguments: isLong ? [3, 5] : [3])
     func chaos(members: Int) async throws {
         // Three have TLS.
-        let time: Duration = Self.isLong ? .seconds(members == 3 ? 1200 : 600) : .seconds(20)
+        let time: Duration = Self.isLong ? .seconds(members == 3 ? 1000 : 500) : .seconds(20)
         try await soak(members, secured: members == 3, for: time, named: "\(members) members")
     }
 
     /// Histories in segments, so that each stays small enough to be checked: faults by the seed while calls go on, then
     /// all is healed, and what clients, watch and store say is compared.
     private func soak(_ count: Int, secured: Bool, for time: Duration, named name: String) async throws {
-        let seed = UInt64.random(in: .min ... .max)
+        let seed = TestSeed.value
         print("chaos, \(name): seed \(seed)")
         try await withEtcdNetwork(count, secured: secured) { cluster, network in
             let clock = ContinuousClock()

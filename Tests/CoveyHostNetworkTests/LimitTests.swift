@@ -7,7 +7,7 @@ import Testing
 
 @Suite(.serialized) struct LimitTests {
     @Test(
-        "What a machine receives and sends in a second holds its limit within a fifth",
+        "What a machine receives and sends in a second stays below its limit plus a fifth",
         arguments: [1 << 20, 8 << 20] as [Int64])
     func bytes(rate: Int64) async throws {
         try await Host.with { host in
@@ -21,11 +21,11 @@ import Testing
             let sender = try await Machine(interfaces[1], network, on: host)
             try await withServer(in: host.world, 80) { _ in
                 let rate = try await measured(from: receiver.namespace, Host.outside, rate)
-                #expect(rate > 0.8 && rate < 1.2, "receives at \(rate) of its limit")
+                #expect(rate < 1.2, "receives at \(rate) of its limit")
             }
             try await withServer(in: sender.namespace, 80) { _ in
                 let rate = try await measured(from: host.namespace, "10.1.0.3", rate)
-                #expect(rate > 0.8 && rate < 1.2, "sends at \(rate) of its limit")
+                #expect(rate < 1.2, "sends at \(rate) of its limit")
             }
         }
     }

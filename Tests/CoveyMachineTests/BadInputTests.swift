@@ -70,7 +70,7 @@ struct BadInputTests {
         let bytes: [UInt8] =
             switch kind {
             case "noise": (0..<200_000).map { UInt8(truncatingIfNeeded: $0 &* 7919 &+ $0 >> 3) }
-            case "half": Array(try readFile(host.programs.kernelPackage).prefix(9_000_000))
+            case "half": Array(try readFile(host.programs.kernelPackage, limit: 512 << 20).prefix(9_000_000))
             default: []
             }
         try writeFileAtomically(path, bytes, mode: 0o644)

@@ -103,7 +103,7 @@ extension TestHost {
     fileprivate static func onDebian13(
         packages: [String] = [], configuration: String = "", _ body: (TestHost) async throws -> Void
     ) async throws {
-        let script = "\(parentFolder(#filePath))/../../scripts/debian13"
+        let script = "\(Programs.checkout)/scripts/debian13"
         let directory = "/tmp/cvy-debian13-\(UInt32.random(in: .min ... .max))"
         let host = try await TestHost(configuration: configuration, store: .given, wrapper: [script, "run", directory])
         do {

@@ -47,8 +47,7 @@ struct HostConditionTests {
 
     @Test("a missing QEMU is named, and nothing stays")
     func noQEMU() async throws {
-        try await TestHost.with(configuration: "program:\n  qemu: /nosuch/qemu\n") { host in
-            try await host.importKernel()
+        try await TestHost.with(configuration: "program:\n  qemu: /nosuch/qemu\n", kernel: true) { host in
             let outcome = try await host.run("run", "--rm", "busybox", "--", "true")
             #expect(outcome.code == 125 && outcome.isClearError, "\(outcome)")
             #expect(outcome.error.lowercased().contains("qemu"), "\(outcome)")
@@ -63,10 +62,9 @@ struct HostConditionTests {
 
     @Test("two daemons with roots of their own know nothing of each other, and machines may have the same name")
     func twoDaemons() async throws {
-        try await TestHost.with { first in
-            try await TestHost.with { second in
+        try await TestHost.with(kernel: true) { first in
+            try await TestHost.with(kernel: true) { second in
                 for host in [first, second] {
-                    try await host.importKernel()
                     try await host.succeed("vm", "create", "--name", "same", "busybox")
                 }
                 try await first.succeed("vm", "create", "--no-start", "--name", "mine", "busybox")
@@ -89,8 +87,7 @@ struct HostConditionTests {
 
     @Test("a record that nobody can read is left as it is and reported; its machine runs on, and is ours again after")
     func corruptRecord() async throws {
-        try await TestHost.with { host in
-            try await host.importKernel()
+        try await TestHost.with(kernel: true) { host in
             for name in ["hurt", "well"] { try await host.succeed("vm", "create", "--name", name, "busybox") }
             let before = try await host.inspect("hurt")
             let boot = try await host.bootID("hurt")

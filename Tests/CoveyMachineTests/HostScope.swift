@@ -48,8 +48,7 @@ actor ScopedHost {
     private static func make(_ configuration: String) async throws -> TestHost {
         let host = try await TestHost(configuration: configuration)
         do {
-            try await host.start()
-            try await host.importKernel()
+            try await host.startWithKernel()
         } catch {
             _ = await host.end()
             throw error
@@ -70,15 +69,15 @@ extension TestHost {
         return try await scoped.host()
     }
 
-    /// Runs a test with a further host that has no kernel, and ends it.
+    /// Runs a test with a further host, and ends it.
     static func with(
-        configuration: String = "", in network: TestNetwork? = nil, start: Bool = true,
+        configuration: String = "", in network: TestNetwork? = nil, start: Bool = true, kernel: Bool = false,
         _ body: (TestHost) async throws -> Void
     ) async throws {
         let host = try await TestHost(configuration: configuration, in: network)
         var failure: (any Error)?
         do {
-            if start { try await host.start() }
+            if kernel { try await host.startWithKernel() } else if start { try await host.start() }
             try await body(host)
         } catch { failure = error }
         let problems = await host.end()

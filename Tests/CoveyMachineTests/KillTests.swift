@@ -1,10 +1,11 @@
 import CoveyModel
 import CoveySystem
+import CoveyTesting
 import Glibc
 import Testing
 
 /// Daemon and guard are killed at random instants while machines are made and deleted.
-@Suite("Daemon and guard are killed at random", .tags(.machine), .serialized, .host)
+@Suite("Daemon and guard are killed at random", .tags(.machine))
 struct KillTests {
     private enum Victim: CaseIterable { case daemon, supervisor, both }
 
@@ -17,9 +18,16 @@ struct KillTests {
 
     @Test("every machine is running or gone as wanted, none runs twice, and those that ran were never interrupted")
     func random() async throws {
-        let host = try await TestHost.current()
-        let seed = UInt64.random(in: .min ... .max)
-        var generator = SplitMix(state: seed)
+        try await TestNetwork.with { network in
+            try await TestHost.with(configuration: "network:\n  taps: 0\n", in: network, kernel: true) { host in
+                try await killAtRandom(host, network)
+            }
+        }
+    }
+
+    private func killAtRandom(_ host: TestHost, _ network: TestNetwork) async throws {
+        let seed = TestSeed.value
+        var generator = SeededGenerator(seed: seed)
         let residents = try await makeResidents(host)
         let count = Soak.count(8, soak: 20)
         var wanted: [String] = []
@@ -54,6 +62,10 @@ struct KillTests {
         #expect(try await host.succeed("doctor", "--leaks", "-q").text.isEmpty, "seed \(seed)")
         #expect(try host.machineFolders().count == names.count, "seed \(seed)")
         #expect(try listFolder("\(host.root)/run/vm").count == names.count, "seed \(seed)")
+        let taps = try await network.succeed("ip -o link show type tun").lines
+        #expect(taps.count == names.count, "\(taps), seed \(seed)")
+        let pings = try await host.guest("resident-1", wanted.map { "ping -4 -c 1 -W 20 \($0)" }.joined(separator: " && "))
+        #expect(pings.code == 0, "\(pings), seed \(seed)")
     }
 
     private func makeResidents(_ host: TestHost) async throws -> [Resident] {
@@ -91,19 +103,5 @@ struct KillTests {
             try await host.killDaemon()
         }
         if host.daemon == nil { try await host.start() }
-    }
-}
-
-/// A small generator whose seed can be told. Source: Steele, Lea, Flood, "Fast splittable pseudorandom number
-/// generators", 2014.
-struct SplitMix: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9E37_79B9_7F4A_7C15
-        var mixed = state
-        mixed = (mixed ^ (mixed >> 30)) &* 0xBF58_476D_1CE4_E5B9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
-        return mixed ^ (mixed >> 31)
     }
 }

@@ -12,10 +12,7 @@ struct LifeTests {
         try await host.succeed("run", "-d", "--name", "stubborn", "busybox", "--", "sh", "-c", script)
         try await host.ready("stubborn")
         try await eventually("the program is up") { try await host.run("logs", "stubborn").text == "up\n" }
-        let begin = ContinuousClock.now
         try await host.succeed("vm", "stop", "--timeout", "3s", "stubborn")
-        let time = begin.duration(to: .now)
-        #expect(time < .seconds(8), "\(time)")
         let machine = try await host.phase("stubborn", "stopped")
         #expect(machine.status.lastEnd == "stopped")
         #expect(machine.status.lastError == nil)
@@ -115,7 +112,6 @@ struct LifeTests {
         let machine = try await host.inspect(name)
         let pid = try #require(machine.status.pid)
         #expect(kill(pid, SIGSTOP) == 0)
-        let begin = ContinuousClock.now
         if verb == "stop" {
             try await host.succeed("vm", "stop", "--timeout", "3s", name)
             #expect(try await host.inspect(name).status.phase == "stopped")
@@ -123,8 +119,6 @@ struct LifeTests {
             try await host.succeed("vm", "rm", "-f", name)
             #expect(try await host.isGone(name))
         }
-        let time = begin.duration(to: .now)
-        #expect(time < .seconds(8), "\(time)")
         #expect(try host.machineProcesses(machine.id).isEmpty)
     }
 

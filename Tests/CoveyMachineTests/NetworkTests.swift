@@ -11,8 +11,7 @@ struct NetworkTests {
     ) async throws {
         try await TestNetwork.with { network in
             let text = "network:\n  resolvers: 203.0.113.53\n  names: 127.0.0.86:53\n  taps: 2\n\(configuration)"
-            try await TestHost.with(configuration: text, in: network) { host in
-                try await host.importKernel()
+            try await TestHost.with(configuration: text, in: network, kernel: true) { host in
                 try await body(host, network)
             }
         }
@@ -280,8 +279,7 @@ struct NetworkTests {
                 """)
             let before = try await network.snapshot()
             let text = "network:\n  resolvers: 203.0.113.53\n  taps: 2\n"
-            try await TestHost.with(configuration: text, in: network) { host in
-                try await host.importKernel()
+            try await TestHost.with(configuration: text, in: network, kernel: true) { host in
                 try await host.create("one", "-p", "8080:80")
                 let during = try await network.snapshot()
                 #expect(during != before)

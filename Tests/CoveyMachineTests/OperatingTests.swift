@@ -26,8 +26,7 @@ struct OperatingTests {
 
     @Test("the doctor finds no failure on a host that runs machines, and names versions of all that runs")
     func healthy() async throws {
-        try await TestHost.with { host in
-            try await host.importKernel()
+        try await TestHost.with(kernel: true) { host in
             try await host.succeed("vm", "create", "--name", "web", "busybox")
             let found = try await findings(host)
             #expect(found.filter { $0.value.state == "failure" }.isEmpty, "\(found)")
@@ -72,8 +71,7 @@ struct OperatingTests {
 
     @Test("a start that lacks a file of its kernel fails at once, and says what to do")
     func preflight() async throws {
-        try await TestHost.with { host in
-            try await host.importKernel()
+        try await TestHost.with(kernel: true) { host in
             try await host.succeed("vm", "create", "--name", "web", "--no-start", "busybox")
             for kernel in try listFolder("\(host.root)/kernels") where !kernel.hasPrefix(".") {
                 try removeFile("\(host.root)/kernels/\(kernel)/vmlinux")
@@ -116,8 +114,7 @@ struct OperatingTests {
 
     @Test("a support archive has what helps and no secrets, also with the daemon dead")
     func bundle() async throws {
-        try await TestHost.with { host in
-            try await host.importKernel()
+        try await TestHost.with(kernel: true) { host in
             let secrets = ["s3cr3t-of-env", "s3cr3t-of-args", "s3cr3t-on-console", "s3cr3t-of-proxy"]
             try host.configure("guest:\n  proxy: http://ann:\(secrets[3])@127.0.0.1:3128\n")
             try await host.succeed(

@@ -52,6 +52,14 @@ func runProgram(
     }
 }
 
+/// Runs a shell script with arguments, and throws if one of its commands fails.
+@discardableResult
+func runScript(_ script: String, _ arguments: String...) async throws -> Outcome {
+    let outcome = try await runProgram("sh", ["-ec", script, "sh"] + arguments, limit: .seconds(300))
+    guard outcome.code == 0 else { throw CoveyError(.failure, "\(script): \(outcome)") }
+    return outcome
+}
+
 /// Cancels what has not ended after a time, and waits for it all the same: nothing goes on behind a test's back.
 func bounded<T: Sendable>(
     by limit: Duration, _ what: String, _ body: @escaping @Sendable () async throws -> T
@@ -75,9 +83,12 @@ func eventually(
     _ what: String, within limit: Duration = .seconds(30), _ holds: () async throws -> Bool
 ) async throws {
     let deadline = ContinuousClock.now + limit
+    // A check often starts a process, which competes with the VMs; so the pauses grow.
+    var pause = Duration.milliseconds(20)
     while try await !holds() {
         guard ContinuousClock.now < deadline else { throw CoveyError(.deadline, "not seen within \(limit): \(what)") }
-        try await Task.sleep(for: .milliseconds(30))
+        try await Task.sleep(for: pause)
+        pause = min(pause * 1.5, .milliseconds(400))
     }
 }
 

@@ -7,22 +7,20 @@ struct PauseTests {
     @Test("a paused machine stands still over a daemon's death, refuses what it could not answer, and goes on")
     func pause() async throws {
         let host = try await TestHost.current()
-        let script = "i=0; while :; do i=$((i+1)); echo $i > /tmp/count; sleep 0.1; done"
-        try await host.succeed("run", "-d", "--name", "still", "busybox", "--", "sh", "-c", script)
-        try await host.ready("still")
-        let file = "cat /tmp/count; cat /proc/uptime; date +%s"
-        func seen() async throws -> [Double] {
-            let text = try await host.succeed("exec", "still", "--", "sh", "-c", file).text
-            return text.split(whereSeparator: \.isWhitespace).compactMap { Double($0) }
+        try await host.succeed("vm", "create", "--name", "still", "busybox")
+        func number(_ script: String) async throws -> Double {
+            let text = try await host.succeed("exec", "still", "--", "sh", "-c", script).text
+            return try #require(Double(text.prefix { !$0.isWhitespace }))
         }
-        let before = try await seen()
+        let start = ContinuousClock.now
+        let before = try await number("cat /proc/uptime")
         try await host.succeed("vm", "pause", "still")
+        let begin = ContinuousClock.now
         #expect(try await host.inspect("still").status.phase == "paused")
         #expect(try await host.succeed("ps").text.contains("paused"))
         try await host.killDaemon()
         try await host.start()
         #expect(try await host.phase("still", "paused").status.runGeneration == 1)
-        let begin = ContinuousClock.now
         for words in [
             ["exec", "still", "--", "true"], ["cp", "still:/etc/hosts", "-"], ["ssh", "still", "--", "true"],
         ] {
@@ -30,14 +28,14 @@ struct PauseTests {
             let refused = try await host.run(words, limit: .seconds(30))
             #expect(refused.code != 0 && refused.error.contains("hint: resume it: covey vm resume still"), "\(refused)")
         }
-        // Far longer than what a machine that goes would count meanwhile.
-        try await eventually("time has passed") { begin.duration(to: .now) > .seconds(8) }
+        try await eventually("the pause is long enough to show") { begin.duration(to: .now) > .seconds(8) }
+        let (paused, resumedAt) = (begin.duration(to: .now), wallClockTime())
         try await host.succeed("vm", "resume", "still")
-        let after = try await seen()
-        #expect(after[0] - before[0] < 60 && after[1] - before[1] < 8, "\(before) \(after)")
-        let now = try await host.succeed("exec", "still", "--", "date", "+%s").text
-        let clock = try #require(Double(now.split(whereSeparator: \.isWhitespace).first ?? ""))
-        #expect(abs(clock * 1000 - Double(wallClockTime().milliseconds)) < 5000)
+        // However slow the host is, the guest cannot have run for longer than it was not paused.
+        let uptime = try await number("cat /proc/uptime") - before
+        #expect(.seconds(uptime) < start.duration(to: .now) - paused / 2)
+        let clock = try await number("date +%s") * 1000
+        #expect(clock > Double(resumedAt.milliseconds) - 5000 && clock < Double(wallClockTime().milliseconds) + 5000)
         #expect(try await host.inspect("still").status.phase == "running")
         try await host.succeed("vm", "rm", "-f", "still")
     }

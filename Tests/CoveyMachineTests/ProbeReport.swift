@@ -14,7 +14,7 @@ struct ProbeReport {
 
     /// The differences from another runtime's report that the manual does not list.
     func undocumentedDifferences(from other: ProbeReport) throws -> [String] {
-        let page = try readText("\(parentFolder(#filePath))/../../docs/DOCKER.md")
+        let page = try readText("\(Programs.checkout)/docs/DOCKER.md")
         let table = page.split(separator: "\n").drop { !$0.hasSuffix("| probe keys |") }.prefix { $0.hasPrefix("|") }
         let patterns = table.compactMap { $0.split(separator: "|").last }.flatMap { $0.split { " ,`".contains($0) } }
         return Set(values.keys).union(other.values.keys).sorted().filter { key in

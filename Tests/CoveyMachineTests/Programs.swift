@@ -1,63 +1,41 @@
 import CoveyModel
 import CoveySystem
 import Glibc
-import Synchronization
 
-/// The programs under test and a kernel package, kept for the life of the test process.
+/// The programs under test and a kernel package, kept for the whole test run.
 struct Programs: Sendable {
     /// The folder of the programs: those that lie beside the tests, under a second name that no build replaces.
     let folder: String
-    /// Debian's kernel package.
+    /// Debian's kernel package, with its data uncompressed: that halves the time of an import.
     let kernelPackage: String
 
     var covey: String { "\(folder)/covey" }
 
+    /// The top of the repository.
+    static let checkout = "\(parentFolder(#filePath))/../../.."
     private static let needed = ["covey", "covey-guard", "covey-guest", "covey-disk-check"]
-    private static let preparation = Mutex<Task<Programs, any Error>?>(nil)
 
-    /// The programs, looked for once, and again only where that failed. Errors: ``ErrorCode/notFound`` for one that was
-    /// not built.
+    /// Errors: ``ErrorCode/notFound`` for a program that was not built.
     static func shared() async throws -> Programs {
-        let task = preparation.withLock { running in
-            let task = running ?? Task { try await prepare() }
-            running = task
-            return task
-        }
-        do { return try await task.value } catch {
-            preparation.withLock { running in
-                if running == task { running = nil }
-            }
-            throw error
-        }
-    }
-
-    /// A folder of the test process, removed when it ends.
-    private static let cache: String = {
-        let folder = "/tmp/cvy-m-cache-\(getpid())"
-        atexit { removeCache() }
-        return folder
-    }()
-
-    private static func prepare() async throws -> Programs {
         let beside = parentFolder(try linkTarget("/proc/self/exe"))
-        // What an attempt has left that failed.
-        try removeTree(cache)
-        try makeFolder(cache, mode: 0o755)
-        for name in needed {
-            guard fileExists("\(beside)/\(name)") else {
-                throw CoveyError(.notFound, "\(beside)/\(name) was not built", remedy: "swift build --build-tests")
+        let folder = try await RunCache.directory("programs") { directory in
+            for name in needed + ["covey-guest.stripped"] {
+                guard fileExists("\(beside)/\(name)") else {
+                    throw CoveyError(.notFound, "\(beside)/\(name) was not built", remedy: "scripts/build")
+                }
+                try await runScript(#"ln "$1" "$2" || cp "$1" "$2""#, "\(beside)/\(name)", directory)
             }
+            let download = """
+                cd "$1"
+                apt-get -q download "$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends:/ { print $2; exit }')"
+                dpkg-deb --raw-extract ./*.deb tree
+                dpkg-deb -Znone --build tree ./*.deb
+                rm -r tree
+                """
+            try await runScript(download, directory)
         }
-        let folder = try secondNames(beside)
-        let dependency = try await runProgram(
-            "sh", ["-c", "apt-cache depends linux-image-cloud-amd64 | awk '/Depends:/ { print $2; exit }'"])
-        let name = dependency.lines.first ?? ""
-        let fetched = try await runProgram(
-            "sh", ["-c", "cd \(cache) && apt-get -q download \(name)"], limit: .seconds(180))
-        guard let package = try listFolder(cache).first(where: { $0.hasSuffix(".deb") }) else {
-            throw CoveyError(.unavailable, "no kernel package was fetched: \(fetched)", remedy: "apt-get update")
-        }
-        return Programs(folder: folder, kernelPackage: "\(cache)/\(package)")
+        let package = try listFolder(folder).first { $0.hasSuffix(".deb") } ?? "missing.deb"
+        return Programs(folder: folder, kernelPackage: "\(folder)/\(package)")
     }
 
     /// Copies programs to where they are replaced in place, as an upgrade does.
@@ -69,17 +47,4 @@ struct Programs: Sendable {
             try check("rename", name) { rename("\(target)/\(name).new", "\(target)/\(name)") }
         }
     }
-
-    /// Links the programs into the cache where it lies on the same file system; else they are taken as they are.
-    private static func secondNames(_ beside: String) throws -> String {
-        for name in needed + ["covey-guest.stripped"] where fileExists("\(beside)/\(name)") {
-            if link("\(beside)/\(name)", "\(cache)/\(name)") != 0 { return beside }
-        }
-        return cache
-    }
-}
-
-private func removeCache() {
-    // At the very end of the process there is nobody left to tell.
-    try? removeTree("/tmp/cvy-m-cache-\(getpid())")
 }

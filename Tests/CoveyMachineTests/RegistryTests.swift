@@ -129,8 +129,7 @@ struct RegistryTests {
         let registry = try await TestRegistry()
         try await registry.push(megabytes: 5)
         let name = "\(registry.host)/test/box:1"
-        try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n") { host in
-            try await host.importKernel()
+        try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", kernel: true) { host in
             try await host.succeed("image", "pull", name)
             try await host.succeed("image", "tag", name, "mine")
             let blobs = "\(host.root)/images/blobs/sha256"

@@ -19,7 +19,7 @@ struct SoftwareScope: SuiteTrait, TestScoping {
     }
 
     @TaskLocal static var current: Fixture?
-    static let scripts = "\(parentFolder(#filePath))/Images"
+    static let scripts = "\(parentFolder(#filePath))/../Images"
 
     /// Runs a step of an image's build.
     static func build(_ words: [String]) async throws {
@@ -47,8 +47,7 @@ struct SoftwareScope: SuiteTrait, TestScoping {
             try await Self.build(["chroot", root, "sh", "-ec", layout])
             let names = ["postgres", "nginx", "redis", "python"]
             try await Self.build(network.enterHost + ["\(Self.scripts)/publish.py", root, registry.host] + names)
-            try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", in: network) { host in
-                try await host.importKernel()
+            try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", in: network, kernel: true) { host in
                 let fixture = Fixture(host: host, network: network, registry: registry.host, root: root)
                 try await Self.$current.withValue(fixture, operation: function)
             }

@@ -119,6 +119,8 @@ final class TestHost: Sendable {
         try await eventually("vm \(name) is ready in run \(generation.map(String.init) ?? "any")", within: limit) {
             let now = try await inspect(name)
             view = now
+            // The daemon's watch does the waiting; the next check judges the result.
+            if !now.isReady { _ = try await run("vm", "wait", name, "--for", "ready", "--timeout", "10s") }
             return now.isReady && (generation == nil || now.status.runGeneration == generation)
         }
         guard let view else { throw CoveyError(.internalError, "vm \(name) was not looked at") }

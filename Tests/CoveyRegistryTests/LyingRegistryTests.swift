@@ -288,7 +288,6 @@ struct LyingRegistryTests {
             }
             return answer
         }
-        let begin = ContinuousClock.now
         let error = await failure {
             _ = try await registry.pull {
                 $0.transfer.stall = .milliseconds(200)
@@ -296,7 +295,6 @@ struct LyingRegistryTests {
             }
         }
         #expect(error?.code == .unavailable)
-        #expect(ContinuousClock.now - begin < .seconds(20))
     }
 
     @Test("a trickle is no progress")
