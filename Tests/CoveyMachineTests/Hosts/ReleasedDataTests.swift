@@ -16,7 +16,8 @@ struct ReleasedDataTests {
     @Test("the store, VM handle, backup and snapshot file open whole", arguments: try releases())
     func opens(release: String) async throws {
         try await TestNetwork.with { network in
-            let host = try await TestHost(configuration: "node:\n  name: sample\n", in: network, store: .given)
+            try removeTree("/tmp/cvy-sample")
+            let host = try await TestHost(configuration: "node:\n  name: sample\n", in: network, store: .given, folder: "/tmp/cvy-sample")
             do {
                 let unpack = #"cd "$1"; tar --no-overwrite-dir -xf "$2"; mv root/* "$3""#
                 try await runScript(unpack, host.folder, "\(Self.directory)/\(release)/data.tar.xz", host.root)

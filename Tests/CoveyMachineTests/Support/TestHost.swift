@@ -42,12 +42,12 @@ final class TestHost: Sendable {
     ///   - wrapper: A command that executes the daemon.
     init(
         configuration: String = "", in network: TestNetwork? = nil, store: Store = .ofRun, programs: String? = nil,
-        wrapper: [String] = []
+        wrapper: [String] = [], folder: String = "/tmp/cvy-m-\(UInt32.random(in: .min ... .max))"
     ) async throws {
         let shared = try await Programs.shared()
         self.programs = programs.map { Programs(folder: $0, kernelPackage: shared.kernelPackage) } ?? shared
         enter = (network?.enterHost ?? []) + wrapper
-        folder = "/tmp/cvy-m-\(UInt32.random(in: .min ... .max))"
+        self.folder = folder
         try makeFolder(folder, mode: 0o755)
         try makeFolder("\(folder)/r", mode: 0o755)
         fixed = network == nil ? "\nnetwork:\n  mode: off\n" : ""
