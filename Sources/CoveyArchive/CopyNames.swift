@@ -60,14 +60,14 @@ struct CopyTarget: Equatable {
             self.name = isContent ? [] : name
         case .file:
             guard !isFolder else {
-                throw CoveyError(.conflict, "\(destination) is a file, and a folder cannot take its place")
+                throw CoveyError(.conflict, "\(destination) is a file and cannot be replaced by a directory")
             }
-            guard !wanted.isFolder else { throw CoveyError(.conflict, "\(destination) is no folder") }
+            guard !wanted.isFolder else { throw CoveyError(.conflict, "\(destination) is not a directory") }
             folder = parentFolder(wanted.path)
             self.name = CopyTarget.last(wanted.path)
         case .nothing:
             guard isFolder || !wanted.isFolder else {
-                throw CoveyError(.notFound, "there is no folder \(destination)", remedy: "make it first")
+                throw CoveyError(.notFound, "there is no directory \(destination)", remedy: "create it first")
             }
             folder = parentFolder(wanted.path)
             self.name = CopyTarget.last(wanted.path)

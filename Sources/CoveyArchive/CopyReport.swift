@@ -37,7 +37,7 @@ package struct CopyReport {
                 notes.append(displayed(Array(text.dropFirst(5).utf8)))
             } else if text.hasPrefix("failure ") {
                 let parts = text.dropFirst(8).split(separator: " ", maxSplits: 1)
-                let halves = (parts.count > 1 ? parts[1] : "it failed").split(
+                let halves = (parts.count > 1 ? parts[1] : "the copy failed").split(
                     separator: separator, maxSplits: 1, omittingEmptySubsequences: false)
                 failure = CoveyError(
                     parts.first.flatMap { ErrorCode(rawValue: String($0)) } ?? .failure,

@@ -7,7 +7,7 @@ func problem(_ doing: String, _ path: [UInt8], errno number: Int32? = nil) -> Co
     let number = number ?? errno
     let name = displayed(path)
     switch number {
-    case ENOENT, ENOTDIR: return CoveyError(.notFound, "there is no file or folder \(name)")
+    case ENOENT, ENOTDIR: return CoveyError(.notFound, "there is no file or directory \(name)")
     case EACCES, EPERM: return CoveyError(.denied, "\(doing) \(name) is not permitted")
     case ENOSPC:
         return CoveyError(
@@ -16,10 +16,10 @@ func problem(_ doing: String, _ path: [UInt8], errno number: Int32? = nil) -> Co
         return CoveyError(
             .exhausted, "no quota left on \(mountPoint(of: path))", remedy: "free space there, or copy elsewhere")
     case EROFS: return CoveyError(.conflict, "\(mountPoint(of: path)) is read-only")
-    case EISDIR: return CoveyError(.conflict, "\(name) is a folder")
-    case ELOOP: return CoveyError(.conflict, "\(name) is a symbolic link, and nothing is written through it")
+    case EISDIR: return CoveyError(.conflict, "\(name) is a directory")
+    case ELOOP: return CoveyError(.conflict, "\(name) is a symbolic link; refusing to write through it")
     case ENAMETOOLONG: return CoveyError(.invalid, "the name \(displayed(Array(path.suffix(80)))) is too long")
-    case EMFILE, ENFILE: return CoveyError(.exhausted, "\(doing) \(name) needs more open files than are allowed")
+    case EMFILE, ENFILE: return CoveyError(.exhausted, "\(doing) \(name) exceeds the limit on open files")
     default: return CoveyError(.failure, "\(doing) \(name): \(String(cString: strerror(number)))")
     }
 }
@@ -44,7 +44,7 @@ private func mountPoint(of path: [UInt8]) -> String {
 func withPath<R>(_ path: [UInt8], _ body: (UnsafePointer<CChar>) throws -> R) rethrows -> R {
     try (path + [0]).withUnsafeBufferPointer { bytes in
         try bytes.withMemoryRebound(to: CChar.self) { characters in
-            guard let base = characters.baseAddress else { preconditionFailure("a path has its end") }
+            guard let base = characters.baseAddress else { preconditionFailure("a path must have a terminator") }
             return try body(base)
         }
     }

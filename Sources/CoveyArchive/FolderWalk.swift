@@ -29,7 +29,7 @@ final class FolderWalk {
         let opened = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard opened >= 0 else {
             if errno == ENOTDIR || errno == ENOENT {
-                throw CoveyError(.notFound, "there is no folder \(displayed(path))", remedy: "make it first")
+                throw CoveyError(.notFound, "there is no directory \(displayed(path))", remedy: "create it first")
             }
             throw problem("writing to", path)
         }
@@ -69,11 +69,11 @@ final class FolderWalk {
             switch errno {
             case ENOENT:
                 guard withPath(name, { mkdirat(parent, $0, 0o755) }) == 0 || errno == EEXIST else {
-                    throw problem("making", path(parts))
+                    throw problem("creating", path(parts))
                 }
             case ENOTDIR, ELOOP:
                 guard let link = link(parent, name) else {
-                    throw CoveyError(.conflict, "\(displayed(path(parts))) is no folder")
+                    throw CoveyError(.conflict, "\(displayed(path(parts))) is not a directory")
                 }
                 guard followsLinks, !madeLinks.contains(link) else {
                     throw problem("writing to", path(parts), errno: ELOOP)
@@ -84,7 +84,7 @@ final class FolderWalk {
             case _: throw problem("writing to", path(parts))
             }
         }
-        throw problem("making", path(parts), errno: EBUSY)
+        throw problem("creating", path(parts), errno: EBUSY)
     }
 
     /// The link at a place; nil where there is something else.

@@ -21,11 +21,11 @@ final class NewFile {
                 name = nil
                 return
             }
-            guard [EOPNOTSUPP, EISDIR, EINVAL, ENOENT].contains(errno) else { throw problem("making", path) }
+            guard [EOPNOTSUPP, EISDIR, EINVAL, ENOENT].contains(errno) else { throw problem("creating", path) }
         }
         let beside = temporaryName()
         descriptor = withPath(beside) { openat(parent, $0, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600) }
-        guard descriptor >= 0 else { throw problem("making", path) }
+        guard descriptor >= 0 else { throw problem("creating", path) }
         name = beside
     }
 

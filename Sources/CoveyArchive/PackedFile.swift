@@ -31,7 +31,7 @@ package final class PackedFile: Sendable {
         let got = try bytes.withUnsafeMutableBytes { buffer in
             try check("pread", path) { pread(file.raw, buffer.baseAddress, buffer.count, off_t(place)) }
         }
-        guard got > 0 else { throw CoveyError(.conflict, "\(path) became shorter while it was read") }
+        guard got > 0 else { throw CoveyError(.conflict, "\(path) was truncated while being read") }
         bytes.removeLast(bytes.count - got)
         return bytes
     }

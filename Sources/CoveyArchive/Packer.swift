@@ -77,7 +77,7 @@ package final class Packer {
         let found = withPath(text) { follows ? stat($0, &facts) : lstat($0, &facts) }
         guard found == 0 else { throw problem("reading", text) }
         guard !source.isFolder || facts.st_mode & S_IFMT == S_IFDIR else {
-            throw CoveyError(.invalid, "\(displayed(text)) is no folder")
+            throw CoveyError(.invalid, "\(displayed(text)) is not a directory")
         }
         let name = source.isContent ? Array(".".utf8) : try source.name()
         if try !entry(at: AT_FDCWD, text, name: name, path: text, facts, follows: follows) {
@@ -99,7 +99,7 @@ package final class Packer {
             }
             let name = folder.name + [47] + next
             if try !entry(at: folder.descriptor, next, name: name, path: path, facts, follows: false) {
-                onNote("\(displayed(path)) is a socket and was left out")
+                onNote("\(displayed(path)) is a socket and was skipped")
             }
         }
         try put(TarHeader.end)
@@ -248,7 +248,7 @@ package final class Packer {
             let got = pread(file, target.baseAddress, room, off_t(place))
             if got < 0 && errno == EINTR { continue }
             guard got >= 0 else { throw problem("reading", path) }
-            guard got > 0 else { throw CoveyError(.conflict, "\(displayed(path)) became shorter while it was read") }
+            guard got > 0 else { throw CoveyError(.conflict, "\(displayed(path)) was truncated while being read") }
             filled += got
             place += Int64(got)
         }
@@ -295,7 +295,7 @@ package final class Packer {
             let put = write(output, rest.baseAddress, rest.count)
             if put < 0 && errno == EINTR { continue }
             guard put > 0 else {
-                if errno == EPIPE { throw CoveyError(.unavailable, "nobody reads the archive any more") }
+                if errno == EPIPE { throw CoveyError(.unavailable, "the reader of the archive closed the stream") }
                 throw problem("writing", Array("the archive".utf8))
             }
             sent += put

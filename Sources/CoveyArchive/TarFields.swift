@@ -17,7 +17,7 @@ struct OldTarHead {
     init(_ block: [UInt8]) throws {
         let sum = block.enumerated().reduce(0) { $0 + ((148..<156).contains($1.offset) ? 32 : Int64($1.element)) }
         guard try OldTarHead.number(block[148..<156]) == sum else {
-            throw CoveyError(.invalid, "this is no tar archive", remedy: "send one that tar wrote, uncompressed")
+            throw CoveyError(.invalid, "the input is not a tar archive", remedy: "send an uncompressed tar archive")
         }
         func text(_ range: Range<Int>) -> [UInt8] { Array(block[range].prefix { $0 != 0 }) }
         func small(_ range: Range<Int>) throws -> UInt32 {
@@ -62,7 +62,7 @@ struct OldTarHead {
         for byte in field.drop(while: { $0 == 32 }) {
             if byte == 0 || byte == 32 { break }
             guard (UInt8(ascii: "0")...UInt8(ascii: "7")).contains(byte) else {
-                throw CoveyError(.invalid, "this is no tar archive", remedy: "send one that tar wrote, uncompressed")
+                throw CoveyError(.invalid, "the input is not a tar archive", remedy: "send an uncompressed tar archive")
             }
             value = value << 3 | Int64(byte - UInt8(ascii: "0"))
         }
@@ -93,11 +93,11 @@ struct TarExtensions {
         while let space = rest.firstIndex(of: UInt8(ascii: " ")) {
             guard let length = Int(String(decoding: rest[..<space], as: UTF8.self)), length > 0, length <= rest.count,
                 space - rest.startIndex < length - 1
-            else { throw CoveyError(.invalid, "the archive has a wrong extended head") }
+            else { throw CoveyError(.invalid, "the archive has an invalid extended header") }
             let record = rest[(space + 1)..<(rest.startIndex + length - 1)]
             rest = rest.dropFirst(length)
             guard let sign = record.firstIndex(of: UInt8(ascii: "=")) else {
-                throw CoveyError(.invalid, "the archive has a wrong extended head")
+                throw CoveyError(.invalid, "the archive has an invalid extended header")
             }
             try take(record[..<sign], record[(sign + 1)...])
         }
@@ -125,12 +125,12 @@ struct TarExtensions {
         case "GNU.sparse.realsize", "GNU.sparse.size": sparseSize = try number(value)
         case "GNU.sparse.offset": offset = try number(value)
         case "GNU.sparse.numbytes":
-            guard let place = offset else { throw CoveyError(.invalid, "the archive's map of holes is wrong") }
+            guard let place = offset else { throw CoveyError(.invalid, "the archive has an invalid sparse map") }
             pieces.append(.init(offset: place, length: try number(value)))
             offset = nil
         case "GNU.sparse.map":
             let numbers = try value.split(separator: UInt8(ascii: ",")).map { try number($0) }
-            guard numbers.count % 2 == 0 else { throw CoveyError(.invalid, "the archive's map of holes is wrong") }
+            guard numbers.count % 2 == 0 else { throw CoveyError(.invalid, "the archive has an invalid sparse map") }
             pieces = stride(from: 0, to: numbers.count, by: 2).map {
                 .init(offset: numbers[$0], length: numbers[$0 + 1])
             }
@@ -140,7 +140,7 @@ struct TarExtensions {
 
     private func number(_ value: ArraySlice<UInt8>) throws -> Int64 {
         guard let number = Int64(String(decoding: value, as: UTF8.self)), number >= 0, number < 1 << 62 else {
-            throw CoveyError(.invalid, "the archive has a wrong number in an extended head")
+            throw CoveyError(.invalid, "the archive has an invalid number in an extended header")
         }
         return number
     }
@@ -148,7 +148,7 @@ struct TarExtensions {
     private static func time(_ value: ArraySlice<UInt8>) throws -> (Int64, Int64) {
         let parts = value.split(separator: UInt8(ascii: "."), maxSplits: 1).map { String(decoding: $0, as: UTF8.self) }
         guard let seconds = parts.first.flatMap({ Int64($0) }), abs(seconds) < 1 << 54 else {
-            throw CoveyError(.invalid, "the archive has a wrong time")
+            throw CoveyError(.invalid, "the archive has an invalid timestamp")
         }
         guard parts.count == 2, seconds >= 0 else { return (seconds, 0) }
         let digits = parts[1].prefix(9)

@@ -46,7 +46,8 @@ package final class TarReader {
         while true {
             guard let head = try takeBlock() else {
                 throw CoveyError(
-                    .unavailable, isFirst ? "there is no archive" : "the archive is cut off", retryable: false)
+                    .unavailable, isFirst ? "the input is empty; expected a tar archive" : "the archive is truncated",
+                    retryable: false)
             }
             if head.allSatisfy({ $0 == 0 }) {
                 try drain()
@@ -54,7 +55,7 @@ package final class TarReader {
             }
             if isFirst, let packer = TarReader.compression(head) {
                 throw CoveyError(
-                    .invalid, "the archive is compressed with \(packer)", remedy: "unpack it with \(packer) first")
+                    .invalid, "the archive is compressed with \(packer)", remedy: "decompress it with \(packer) first")
             }
             isFirst = false
             let old = try OldTarHead(head)
@@ -134,13 +135,13 @@ package final class TarReader {
         for piece in pieces {
             let (end, overflow) = piece.offset.addingReportingOverflow(piece.length)
             guard piece.offset >= reached, piece.length >= 0, !overflow, end <= entry.size else {
-                throw CoveyError(.invalid, "the archive's map of holes in \(displayed(entry.name)) is wrong")
+                throw CoveyError(.invalid, "the archive has an invalid sparse map for \(displayed(entry.name))")
             }
             reached = end
             sum += piece.length
         }
         guard sum == left else {
-            throw CoveyError(.invalid, "the archive's map of holes in \(displayed(entry.name)) is wrong")
+            throw CoveyError(.invalid, "the archive has an invalid sparse map for \(displayed(entry.name))")
         }
     }
 
@@ -151,17 +152,17 @@ package final class TarReader {
         var wanted = 1
         while numbers.count < wanted {
             guard left >= 512, let block = try takeBlock() else {
-                throw CoveyError(.invalid, "the archive's map of holes is cut off")
+                throw CoveyError(.invalid, "the archive's sparse map is truncated")
             }
             left -= 512
             for byte in block where numbers.count < wanted {
                 if byte != UInt8(ascii: "\n") {
                     text.append(byte)
-                    guard text.count < 20 else { throw CoveyError(.invalid, "the archive's map of holes is wrong") }
+                    guard text.count < 20 else { throw CoveyError(.invalid, "the archive has an invalid sparse map") }
                     continue
                 }
                 guard let number = Int64(String(decoding: text, as: UTF8.self)), number >= 0 else {
-                    throw CoveyError(.invalid, "the archive's map of holes is wrong")
+                    throw CoveyError(.invalid, "the archive has an invalid sparse map")
                 }
                 text = []
                 numbers.append(number)
@@ -193,7 +194,7 @@ package final class TarReader {
         var goesOn = head[482] != 0
         while goesOn {
             guard let block = try takeBlock(), pieces.count < TarReader.mostPieces else {
-                throw CoveyError(.invalid, "the archive's map of holes is cut off")
+                throw CoveyError(.invalid, "the archive's sparse map is truncated")
             }
             try add(block, 0, 21)
             goesOn = block[504] != 0
@@ -217,7 +218,7 @@ package final class TarReader {
             let got = read(descriptor, buffer.baseAddress, buffer.count)
             if got < 0 && errno == EINTR { continue }
             guard got >= 0 else { throw SystemError("read", "the archive").coveyError }
-            guard got > 0 else { throw CoveyError(.unavailable, "the archive is cut off", retryable: false) }
+            guard got > 0 else { throw CoveyError(.unavailable, "the archive is truncated", retryable: false) }
             end = got
             position += Int64(got)
             onProgress(position)
@@ -244,16 +245,16 @@ package final class TarReader {
 
     private func content(_ size: Int64) throws -> [UInt8] {
         guard size >= 0, size <= TarReader.longestExtension else {
-            throw CoveyError(.invalid, "the archive has a head of \(size) bytes")
+            throw CoveyError(.invalid, "the archive has an oversized header of \(size) bytes")
         }
         extended += size
         guard extended <= TarReader.mostExtensions else {
-            throw CoveyError(.invalid, "the archive has too many heads before an entry")
+            throw CoveyError(.invalid, "the archive has too many headers before an entry")
         }
         var bytes: [UInt8] = []
         while Int64(bytes.count) < size {
             guard let block = try takeBlock() else {
-                throw CoveyError(.unavailable, "the archive is cut off", retryable: false)
+                throw CoveyError(.unavailable, "the archive is truncated", retryable: false)
             }
             bytes += block.prefix(Int(size) - bytes.count)
         }

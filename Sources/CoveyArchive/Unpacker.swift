@@ -71,19 +71,19 @@ package final class Unpacker {
         var place: Place?
         while var entry = try reader.next() {
             guard let components = entry.components else {
-                throw CoveyError(.invalid, "the archive's entry \(displayed(entry.name)) leads out of it")
+                throw CoveyError(.invalid, "archive entry \(displayed(entry.name)) escapes the destination")
             }
             guard try onEntry(&entry, components) else { continue }
             let known = try place ?? begin(destination, entry, components)
             place = known
             let root = known.root
             guard components.starts(with: root) else {
-                throw CoveyError(.invalid, "the archive's entry \(displayed(entry.name)) is none of what is copied")
+                throw CoveyError(.invalid, "archive entry \(displayed(entry.name)) is outside the copied path")
             }
             let path = known.target + components.dropFirst(root.count)
             guard !path.isEmpty else {
                 guard entry.kind == .folder else {
-                    throw CoveyError(.invalid, "the archive's entry \(displayed(entry.name)) has no name")
+                    throw CoveyError(.invalid, "archive entry \(displayed(entry.name)) has no name")
                 }
                 continue
             }
@@ -99,7 +99,7 @@ package final class Unpacker {
             return Place(walk: walk, root: [], target: [])
         }
         guard components.count <= 1 else {
-            throw CoveyError(.invalid, "the archive does not begin with what is copied")
+            throw CoveyError(.invalid, "the archive does not start with the copied path")
         }
         var facts = stat()
         var path = destination
@@ -151,7 +151,7 @@ package final class Unpacker {
         _ entry: TarEntry, _ path: [UInt8], _ parent: Int32, _ name: [UInt8], _ kind: mode_t, _ major: UInt32,
         _ minor: UInt32
     ) throws {
-        guard options.makesDevices else { return onNote("\(displayed(path)) is a device and was left out") }
+        guard options.makesDevices else { return onNote("\(displayed(path)) is a device and was skipped") }
         try inPlace(path, parent, name) { name in
             withPath(name) { covey_make_device(parent, $0, kind | 0o600, major, minor) }
         }
@@ -165,17 +165,17 @@ package final class Unpacker {
             folders.append((path, entry))
             return
         }
-        guard errno == EEXIST else { throw problem("making", walk.path(path)) }
+        guard errno == EEXIST else { throw problem("creating", walk.path(path)) }
         _ = try walk.folder(path[...])
     }
 
     private func hardLink(_ entry: TarEntry, _ path: [[UInt8]], _ place: Place) throws {
         guard let components = TarEntry.components(of: entry.link), components.starts(with: place.root),
             let name = path.last
-        else { throw CoveyError(.invalid, "the archive's link \(displayed(entry.link)) leads out of it") }
+        else { throw CoveyError(.invalid, "archive link \(displayed(entry.link)) escapes the destination") }
         let first = place.target + components.dropFirst(place.root.count)
         guard let firstName = first.last else {
-            throw CoveyError(.invalid, "the archive's link \(displayed(entry.link)) leads out of it")
+            throw CoveyError(.invalid, "archive link \(displayed(entry.link)) escapes the destination")
         }
         let there = fcntl(try place.walk.folder(first.dropLast()), F_DUPFD_CLOEXEC, 3)
         guard there >= 0 else { throw problem("linking", place.walk.path(path)) }
@@ -201,7 +201,7 @@ package final class Unpacker {
             var rest = UnsafeRawBufferPointer(start: nil, count: 0)
             while place < end {
                 if rest.isEmpty { rest = try reader.data(limit: end - place) }
-                guard !rest.isEmpty else { throw CoveyError(.invalid, "the archive is cut off") }
+                guard !rest.isEmpty else { throw CoveyError(.invalid, "the archive is truncated") }
                 let put = pwrite(file, rest.baseAddress, rest.count, off_t(place))
                 if put < 0 && errno == EINTR { continue }
                 guard put > 0 else { throw problem("writing", path) }
@@ -214,19 +214,19 @@ package final class Unpacker {
     /// Makes something at its place: at once where that is free, else beside it, and then in place of what is there.
     private func inPlace(_ path: [UInt8], _ parent: Int32, _ name: [UInt8], _ make: ([UInt8]) -> Int32) throws {
         if make(name) == 0 { return }
-        guard errno == EEXIST else { throw problem("making", path) }
+        guard errno == EEXIST else { throw problem("creating", path) }
         var facts = stat()
         let found = withPath(name) { fstatat(parent, $0, &facts, AT_SYMLINK_NOFOLLOW) }
-        if found == 0 && facts.st_mode & S_IFMT == S_IFDIR { throw problem("making", path, errno: EISDIR) }
+        if found == 0 && facts.st_mode & S_IFMT == S_IFDIR { throw problem("creating", path, errno: EISDIR) }
         let beside = temporaryName()
-        guard make(beside) == 0 else { throw problem("making", path) }
+        guard make(beside) == 0 else { throw problem("creating", path) }
         let moved = withPath(beside) { beside in withPath(name) { renameat(parent, beside, parent, $0) } }
         let failure = errno
         // Two names of one file stay both (rename(2)); and what could not be moved goes.
         if withPath(beside, { unlinkat(parent, $0, 0) }) != 0 && errno != ENOENT && moved == 0 {
             throw problem("removing", path)
         }
-        guard moved == 0 else { throw problem("making", path, errno: failure) }
+        guard moved == 0 else { throw problem("creating", path, errno: failure) }
     }
 
     // MARK: what an entry looks like
@@ -239,7 +239,7 @@ package final class Unpacker {
     private func mode(_ entry: TarEntry) -> mode_t { entry.mode & (options.isExact ? 0o7777 : 0o777) }
 
     private func dress(_ entry: TarEntry, _ file: Int32, _ path: [UInt8]) throws {
-        if options.isExact, fchown(file, entry.user, entry.group) != 0 { throw problem("giving away", path) }
+        if options.isExact, fchown(file, entry.user, entry.group) != 0 { throw problem("changing the owner of", path) }
         guard fchmod(file, mode(entry)) == 0 else { throw problem("changing the mode of", path) }
         for attribute in entry.attributes
         where attribute.name.starts(with: Array("user.".utf8)) || options.isExact {
@@ -248,7 +248,9 @@ package final class Unpacker {
             }
             guard set == 0 else {
                 guard errno == ENOTSUP || errno == EPERM else { throw problem("setting the attributes of", path) }
-                if !hasSaidAttributes { onNote("\(displayed(path)) and maybe others: attributes were left out") }
+                if !hasSaidAttributes {
+                    onNote("extended attributes were skipped for \(displayed(path)) and possibly other files")
+                }
                 hasSaidAttributes = true
                 break
             }
@@ -261,7 +263,7 @@ package final class Unpacker {
         let times = times(entry)
         try withPath(name) { name in
             if options.isExact, fchownat(parent, name, entry.user, entry.group, AT_SYMLINK_NOFOLLOW) != 0 {
-                throw problem("giving away", path)
+                throw problem("changing the owner of", path)
             }
             if entry.kind != .link, fchmodat(parent, name, mode(entry), 0) != 0 {
                 throw problem("changing the mode of", path)

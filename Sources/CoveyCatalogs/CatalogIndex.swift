@@ -55,15 +55,17 @@ package struct CatalogIndex: Hashable, Sendable {
             CoveyError(.corrupt, "the index of catalog \(catalog) cannot be read: \(what)")
         }
         guard bytes.count <= CatalogIndex.largest.bytes else {
-            throw damaged("it is longer than \(CatalogIndex.largest)")
+            throw damaged("it is larger than \(CatalogIndex.largest)")
         }
         let data = Data(bytes)
         guard let version = try? JSONDecoder().decode(Version.self, from: data).version else {
-            throw damaged("it is no JSON object with a version")
+            throw damaged("it is not a JSON object with a version")
         }
         guard version == CatalogIndex.version else {
             throw CoveyError(
-                .unsupported, "catalog \(catalog) has version \(version), this program reads \(CatalogIndex.version)",
+                .unsupported,
+                "catalog \(catalog) has version \(version), but this Covey supports version "
+                    + "\(CatalogIndex.version)",
                 remedy: "use a newer Covey")
         }
         guard let body = try? JSONDecoder().decode(Body.self, from: data) else {
@@ -83,7 +85,7 @@ package struct CatalogIndex: Hashable, Sendable {
                 throw damaged("entry \"\(entry.name.prefix(64))\" \(problem)")
             }
             guard seen.insert("\(kind.rawValue) \(architecture.rawValue) \(entry.name)").inserted else {
-                throw damaged("entry \"\(entry.name)\" is there twice")
+                throw damaged("entry \"\(entry.name)\" is listed twice")
             }
             entries.append(
                 CatalogEntry(
@@ -107,12 +109,12 @@ package struct CatalogIndex: Hashable, Sendable {
         guard ContentDigest(hex: entry.sha256) != nil else { return "has no valid sha256" }
         guard isAddress(entry.url) else { return "has no valid url" }
         if let kernel = entry.kernel {
-            guard isName(kernel) else { return "names a kernel that is none" }
-            guard kind != .kernel else { return "is a kernel that names a kernel" }
+            guard isName(kernel) else { return "has an invalid kernel name" }
+            guard kind != .kernel else { return "is a kernel and must not have a kernel field" }
         } else if kind == .bundle {
             return "is a bundle without the name of its kernel"
         }
-        guard (entry.summary ?? "").utf8.count <= 1024 else { return "has too long a summary" }
+        guard (entry.summary ?? "").utf8.count <= 1024 else { return "has a summary that is too long" }
         return nil
     }
 

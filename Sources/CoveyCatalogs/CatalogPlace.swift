@@ -23,7 +23,7 @@ enum CatalogPlace: Hashable, Sendable {
     func file(_ address: String) throws(CoveyError) -> CatalogPlace {
         if address.hasPrefix("https://") || address.hasPrefix("http://") { return .web(address) }
         guard !address.hasPrefix("/"), !address.split(separator: "/").contains("..") else {
-            throw CoveyError(.corrupt, "a catalog names a file outside of it")
+            throw CoveyError(.corrupt, "a catalog refers to a file outside its directory")
         }
         switch self {
         case .local(let path): return .local("\(path)/\(address)")

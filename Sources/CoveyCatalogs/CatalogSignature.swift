@@ -18,18 +18,18 @@ package enum CatalogSignature {
     ) throws(CoveyError) {
         func refused(_ why: String) -> CoveyError {
             CoveyError(
-                .denied, "catalog \(catalog) is not to be trusted: \(why)",
-                remedy: "ask the one who runs it; its keys stand in catalog.sources", retryable: false)
+                .denied, "catalog \(catalog) is not trusted: \(why)",
+                remedy: "check its keys in catalog.sources, or contact its operator", retryable: false)
         }
         guard let signature else { throw refused("it has no index.json.sig") }
-        guard let raw = raw(signature) else { throw refused("its signature is none of Ed25519") }
+        guard let raw = raw(signature) else { throw refused("its signature is not an Ed25519 signature") }
         for key in keys {
             guard let data = Data(base64Encoded: key),
                 let key = try? Curve25519.Signing.PublicKey(rawRepresentation: data)
-            else { throw CoveyError(.invalid, "catalog \(catalog) has a key that is none of Ed25519") }
+            else { throw CoveyError(.invalid, "catalog \(catalog) has a key that is not an Ed25519 key") }
             if key.isValidSignature(raw, for: Data(bytes)) { return }
         }
-        throw refused("its signature is of none of its \(keys.count == 1 ? "key" : "\(keys.count) keys")")
+        throw refused("its signature does not match the configured \(keys.count == 1 ? "key" : "\(keys.count) keys")")
     }
 
     private static func raw(_ bytes: [UInt8]) -> Data? {

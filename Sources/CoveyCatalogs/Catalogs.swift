@@ -52,14 +52,14 @@ package struct Catalogs: CatalogReader {
 
     private func source(_ name: String) throws(CoveyError) -> CatalogSource {
         if let source = sources.first(where: { $0.name == name }) { return source }
-        throw CoveyError.notFound("catalog", name, remedy: "name it in the daemon's configuration: catalog.sources")
+        throw CoveyError.notFound("catalog", name, remedy: "add it to catalog.sources in the daemon's configuration")
     }
 
     private func read(_ source: CatalogSource, insecure: Bool) async throws -> [CatalogEntry] {
         guard !source.keys.isEmpty || insecure else {
             throw CoveyError(
-                .denied, "catalog \(source.name) has no key: nothing says that what it offers is its own",
-                remedy: "put its key into catalog.sources (NAME=URL#KEY), or take it as it is: --insecure",
+                .denied, "catalog \(source.name) has no key, so its content cannot be verified",
+                remedy: "add its key to catalog.sources (NAME=URL#KEY), or skip verification with --insecure",
                 retryable: false)
         }
         let folder = "\(scratch)/catalog-\(String(UInt64.random(in: .min ... .max), radix: 16))"
@@ -108,7 +108,7 @@ package struct Catalogs: CatalogReader {
         case .web(let url):
             guard url.hasPrefix("https://") || insecure || CatalogPlace.isLoopback(url) else {
                 throw CoveyError(
-                    .denied, "\(url) is plain HTTP", remedy: "use https, or take it as it is: --insecure",
+                    .denied, "\(url) is plain HTTP", remedy: "use https, or allow plain HTTP with --insecure",
                     retryable: false)
             }
             try await HTTPSession.with(trusting: authorities) { session in
@@ -126,15 +126,15 @@ package struct Catalogs: CatalogReader {
             let input: FileDescriptor
             do throws(SystemError) { input = try openFile(source, [.readOnly, .nonBlocking]) } catch {
                 guard error.isErrno(ENOENT) || error.isErrno(ENOTDIR) else { throw error }
-                throw CoveyError(.notFound, "\(wanted.name) is not there: \(source)", cause: error)
+                throw CoveyError(.notFound, "\(wanted.name) does not exist: \(source)", cause: error)
             }
             let facts = try FileFacts(descriptor: input.raw)
-            guard facts.kind == .file else { throw CoveyError(.invalid, "\(source) is no file") }
+            guard facts.kind == .file else { throw CoveyError(.invalid, "\(source) is not a file") }
             let size = wanted.size ?? ByteCount(facts.size)
             guard facts.size == size.bytes, size <= wanted.limit else {
                 throw CoveyError(
-                    .corrupt, "\(wanted.name) is not what it is said to be: it has \(facts.size) bytes",
-                    remedy: "the catalog's index and files do not fit: make the index anew")
+                    .corrupt, "\(wanted.name) failed verification: it has \(facts.size) bytes",
+                    remedy: "the catalog's index does not match its files: regenerate the index")
             }
             try removeFile(path)
             let output = try openFile(path, [.writeOnly, .create, .exclusive])
@@ -142,15 +142,15 @@ package struct Catalogs: CatalogReader {
             var done: Int64 = 0
             while let bytes = try readSome(input.raw, limit: 1 << 20), !bytes.isEmpty {
                 done += Int64(bytes.count)
-                guard done <= size.bytes else { throw CoveyError(.corrupt, "\(wanted.name) grows while it is read") }
+                guard done <= size.bytes else { throw CoveyError(.corrupt, "\(wanted.name) grew while being read") }
                 digest.update(bytes)
                 try writeAll(output.raw, bytes)
                 progress(done, size.bytes)
             }
             guard wanted.digest == nil || digest.value == wanted.digest else {
                 throw CoveyError(
-                    .corrupt, "\(wanted.name) is not what it is said to be: its digest is another one",
-                    remedy: "the catalog's index and files do not fit: make the index anew")
+                    .corrupt, "\(wanted.name) failed verification: its digest does not match",
+                    remedy: "the catalog's index does not match its files: regenerate the index")
             }
         }
     }

@@ -117,7 +117,7 @@ struct CloudHypervisorAPI: Sendable {
 
     private static func decode<T: Decodable>(_ type: T.Type, _ body: [UInt8]) throws(CoveyError) -> T {
         do { return try JSONDecoder().decode(type, from: Data(body)) } catch {
-            throw CoveyError(.corrupt, "cloud-hypervisor answered what its description does not have")
+            throw CoveyError(.corrupt, "cloud-hypervisor sent a response that does not match its API")
         }
     }
 }

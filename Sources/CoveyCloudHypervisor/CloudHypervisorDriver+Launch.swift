@@ -16,7 +16,7 @@ extension CloudHypervisorDriver {
             // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
             let failures = await Task { await undo.run() }.value
             var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "not undone: \($0)" }
+            error.causes += failures.map { "rollback failed: \($0)" }
             throw error
         }
     }
@@ -25,38 +25,38 @@ extension CloudHypervisorDriver {
     static func check(_ plan: LaunchPlan) throws(CoveyError) {
         guard plan.accelerator == .kvm else {
             throw CoveyError(
-                .unsupported, "cloud-hypervisor runs machines on KVM alone", remedy: "use --driver qemu")
+                .unsupported, "cloud-hypervisor requires KVM", remedy: "use --driver qemu")
         }
         guard plan.state == nil else {
             throw CoveyError(
-                .unsupported, "cloud-hypervisor cannot go on with memory that was kept", remedy: "use --driver qemu")
+                .unsupported, "the cloud-hypervisor driver cannot restore saved memory", remedy: "use --driver qemu")
         }
         guard (1...254).contains(plan.cpus) else {
-            throw CoveyError(.invalid, "\(plan.cpus) CPUs cannot be had", remedy: "ask for 1 to 254")
+            throw CoveyError(.invalid, "\(plan.cpus) CPUs are not supported", remedy: "use 1 to 254")
         }
         guard plan.memory >= .mebibytes(32), plan.memory.bytes % (1 << 20) == 0 else {
             throw CoveyError(
-                .invalid, "\(plan.memory) of memory cannot be had",
-                remedy: "ask for whole MiB, at least 32M")
+                .invalid, "\(plan.memory) of memory is not supported",
+                remedy: "use whole MiB, at least 32M")
         }
         // One bus has 32 places; host bridge, channel, source of entropy and balloon are four of them.
         let devices = plan.disks.count + plan.interfaces.count + plan.shares.count
         guard devices <= 28 else {
             throw CoveyError(
-                .invalid, "machine \(plan.name) has \(devices) disks, networks and shared folders; 28 are possible",
-                remedy: "give it fewer")
+                .invalid, "vm \(plan.name) has \(devices) disks, networks and shared directories; the limit is 28",
+                remedy: "remove some of them")
         }
-        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM never runs as root") }
+        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM must not run as root") }
         for disk in plan.disks {
             guard disk.serial.utf8.count <= 20 else {
                 throw CoveyError(.invalid, "the serial \(disk.serial) is longer than 20 bytes")
             }
             guard disk.format == .qcow2 || (disk.backing == nil && disk.between.isEmpty) else {
-                throw CoveyError(.invalid, "the raw disk \(disk.path) cannot stand on another file")
+                throw CoveyError(.invalid, "the raw disk \(disk.path) cannot have a backing file")
             }
         }
         for interface in plan.interfaces where !interface.mac.isUnicast {
-            throw CoveyError(.invalid, "no interface can have the address \(interface.mac)")
+            throw CoveyError(.invalid, "invalid network interface: MAC address \(interface.mac)")
         }
     }
 
@@ -140,19 +140,19 @@ extension CloudHypervisorDriver {
         guard CoveyError.wrapping(error).code == .unavailable else { return error }
         do {
             let name = plan.processName
-            let end = try await withDeadline(.seconds(2), "the end of cloud-hypervisor") { [supervisor] in
+            let end = try await withDeadline(.seconds(2), "waiting for cloud-hypervisor to exit") { [supervisor] in
                 try await supervisor.waitForExit(name)
             }
             let how =
                 switch end {
-                case .known(.exited(let status)): "ended with status \(status)"
-                case .known(.signalled(let signal)): "was ended by signal \(signal)"
-                case .unknown: "ended"
+                case .known(.exited(let status)): "exited with status \(status)"
+                case .known(.signalled(let signal)): "was killed by signal \(signal)"
+                case .unknown: "exited"
                 }
             let text = EventLog.text(try await log(plan.errorLog))
             return CoveyError(
-                .failure, "cloud-hypervisor \(how)\(text.isEmpty ? " before it answered" : ": \(text)")",
-                remedy: "covey doctor shows what this host lacks")
+                .failure, "cloud-hypervisor \(how)\(text.isEmpty ? " before it responded" : ": \(text)")",
+                remedy: "check the host with covey doctor")
         } catch { return error }
     }
 }

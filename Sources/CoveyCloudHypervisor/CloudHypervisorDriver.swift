@@ -72,7 +72,7 @@ package struct CloudHypervisorDriver: VMMDriver {
 
     /// The supervisor's word on a process; nil where it knows none of that name.
     func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "the guard's list of processes") { [supervisor] in
+        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
             try await supervisor.processes().first { $0.name == name }
         }
     }
@@ -95,7 +95,7 @@ extension CloudHypervisorDriver: RecollectingVMMDriver {
         switch process?.end {
         case .known(let exit): status = exit
         case .unknown: status = nil
-        case nil where process != nil: throw CoveyError(.conflict, "\(handle.processName) runs")
+        case nil where process != nil: throw CoveyError(.conflict, "\(handle.processName) is still running")
         case nil: status = nil
         }
         return EventReading.last(EventLog.names(in: try await log(handle)), status)

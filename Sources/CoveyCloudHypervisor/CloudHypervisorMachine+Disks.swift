@@ -12,7 +12,7 @@ extension CloudHypervisorMachine: DiskChangingVMM {
 
     private static var fixedLimit: CoveyError {
         CoveyError(
-            .unsupported, "cloud-hypervisor changes no limit of a disk that is in use", remedy: "restart the machine")
+            .unsupported, "cloud-hypervisor cannot change the limit of a disk that is in use", remedy: "restart the VM")
     }
 }
 
@@ -45,7 +45,7 @@ extension CloudHypervisorMachine: PluggingVMM {
             // One that was asked before, or has just gone.
             guard try await has(place) else { return }
         }
-        try await withDeadline(Self.unplugLimit, "the guest to let go of the disk in place \(slot)") {
+        try await withDeadline(Self.unplugLimit, "waiting for the guest to release the disk in slot \(slot)") {
             // Looked at and not listened for: a daemon that comes later has missed the event.
             while try await self.has(place) { try await Task.sleep(for: Self.pause) }
         }

@@ -98,7 +98,8 @@ struct EventPump: Sendable {
         while !Task.isCancelled {
             do {
                 // The deadline is only for the cancelling of one who waits on a supervisor that ignores it.
-                let end = try await withDeadline(Self.turn, "the end of \(handle.processName)") { [driver, handle] in
+                let end = try await withDeadline(Self.turn, "waiting for \(handle.processName) to exit") {
+                    [driver, handle] in
                     try await driver.supervisor.waitForExit(handle.processName)
                 }
                 switch end {

@@ -55,11 +55,12 @@ package struct HostCheck: Hashable, Sendable {
     package func accelerator(_ wanted: Accelerator) throws(CoveyError) -> Accelerator {
         if wanted == .tcg {
             throw CoveyError(
-                .unsupported, "cloud-hypervisor has no emulation", remedy: "use --driver qemu, or leave --accel out")
+                .unsupported, "cloud-hypervisor does not support emulation",
+                remedy: "use --driver qemu, or omit --accel")
         }
         if let obstacle {
             throw CoveyError(
-                .unsupported, "cloud-hypervisor cannot run machines here: \(obstacle.reason)",
+                .unsupported, "cloud-hypervisor cannot run VMs here: \(obstacle.reason)",
                 remedy: "\(obstacle.remedy), or use --driver qemu")
         }
         return .kvm
@@ -76,13 +77,13 @@ package struct HostCheck: Hashable, Sendable {
     private var obstacle: Obstacle? {
         guard machine == Architecture.amd64.rawValue else {
             return Obstacle(
-                reason: "this host is \(machine); machines are \(Architecture.amd64.rawValue)",
+                reason: "this host is \(machine); VMs require \(Architecture.amd64.rawValue)",
                 remedy: "use an \(Architecture.amd64.rawValue) host")
         }
-        let install = "install \(Self.oldest.map(String.init).joined(separator: ".")) or later into PATH"
+        let install = "install \(Self.oldest.map(String.init).joined(separator: ".")) or later in PATH"
         switch program {
         case .missing: return Obstacle(reason: "\(Self.name) is not installed", remedy: install)
-        case .broken(let text): return Obstacle(reason: "\(Self.name) does not answer: \(text)", remedy: install)
+        case .broken(let text): return Obstacle(reason: "\(Self.name) does not respond: \(text)", remedy: install)
         case .version(let version):
             if Self.isOld(version) { return Obstacle(reason: "\(Self.name) \(version) is too old", remedy: install) }
         }
@@ -116,7 +117,7 @@ extension HostCheck {
         do {
             let output = try ProgramOutput(of: [path, "--version"])
             guard output.isSuccess, let version = version(output.text) else {
-                return .broken("it does not say its version")
+                return .broken("it does not report its version")
             }
             return .version(version)
         } catch { return .broken(error.reason) }
@@ -132,30 +133,31 @@ extension HostCheck {
 
     /// Tries the device. The CPU's flag comes first: without it a device that opens means nothing.
     static func probe(_ path: String = "/dev/kvm", cpuinfo: String = "/proc/cpuinfo") -> KVM {
-        let firmware = "turn on virtualisation in the firmware, or nested virtualisation where this host is a machine"
+        let firmware = "enable virtualisation in the firmware, or nested virtualisation if this host is a VM"
         var hasFlag = false
         do throws(SystemError) { hasFlag = Self.hasFlag(try readText(cpuinfo)) } catch {}
         do throws(SystemError) {
             let device = try openFile(path, .readWrite)
             guard hasFlag else {
-                return .unusable("\(path) is there, but the CPU shows neither vmx nor svm", remedy: firmware)
+                return .unusable("\(path) exists, but the CPU has neither vmx nor svm", remedy: firmware)
             }
             let facts = try FileFacts(descriptor: device.raw)
             _ = FileDescriptor(owning: try check("KVM_CREATE_VM", path) { covey_kvm_create_vm(device.raw) })
             if facts.mode & 0o006 == 0o006 { return .usable(group: nil) }
             if facts.mode & 0o060 == 0o060, facts.group != 0 { return .usable(group: facts.group) }
             return .unusable(
-                "\(path) may be opened by root alone, and machines do not run as root",
+                "only root can open \(path), and VMs do not run as root",
                 remedy: "chgrp kvm \(path) && chmod 0660 \(path)")
         } catch {
             switch error.errno {
             case ENOENT, ENODEV, ENXIO:
                 return hasFlag
                     ? .unusable("\(path) does not exist", remedy: "modprobe kvm_intel or modprobe kvm_amd")
-                    : .unusable("\(path) does not exist and the CPU shows neither vmx nor svm", remedy: firmware)
+                    : .unusable("\(path) does not exist and the CPU has neither vmx nor svm", remedy: firmware)
             case EACCES, EPERM:
-                return .unusable("\(path) may not be opened by the daemon", remedy: "run the daemon as root")
-            case _: return .unusable("\(path) makes no machine: \(error.reason)", remedy: "look at dmesg for kvm")
+                return .unusable("the daemon has no permission to open \(path)", remedy: "run the daemon as root")
+            case _:
+                return .unusable("\(path) cannot create a VM: \(error.reason)", remedy: "check dmesg for kvm errors")
             }
         }
     }

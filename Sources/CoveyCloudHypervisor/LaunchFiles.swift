@@ -46,7 +46,7 @@ struct LaunchFiles: Sendable {
         let file = try open(path, what, .readOnly)
         guard Reach.mayOpen(try FileFacts(descriptor: file.raw), user, writing: false) else {
             throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the machine's user \(user)",
+                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
                 remedy: "chmod 0644 \(path)")
         }
         return file
@@ -61,7 +61,7 @@ struct LaunchFiles: Sendable {
         guard !Reach.mayOpen(facts, user, writing: !disk.readOnly) else { return file }
         guard !disk.isDevice else {
             throw CoveyError(
-                .unsupported, "the block device \(disk.path) cannot be opened by the machine's user \(user)",
+                .unsupported, "the block device \(disk.path) cannot be opened by the VM's user \(user)",
                 remedy: "use --driver qemu")
         }
         if disk.readOnly {
@@ -85,7 +85,7 @@ struct LaunchFiles: Sendable {
             try check("link", share.socket) { link(share.socket, path) }
             try check("lchown", path) { lchown(path, user, user) }
         } catch {
-            throw error.coveyError.with(context: "the folder \(share.folder.hostPath) is not served")
+            throw error.coveyError.with(context: "shared directory \(share.folder.hostPath) has no virtiofsd")
         }
     }
 
@@ -97,14 +97,14 @@ struct LaunchFiles: Sendable {
         } catch {
             if error.isErrno(EADDRINUSE) {
                 throw CoveyError(
-                    .conflict, "\(path) exists: this run was started before", remedy: "destroy that run first")
+                    .conflict, "\(path) exists: this run was already started", remedy: "destroy that run first")
             }
             if error.isErrno(ENAMETOOLONG) {
                 throw CoveyError(
                     .invalid, "the socket path \(path) is longer than \(longestSocketPath) bytes",
                     remedy: "give the daemon a shorter --root")
             }
-            throw error.coveyError.with(context: "a socket of the machine cannot be made")
+            throw error.coveyError.with(context: "cannot create a socket for the VM")
         }
     }
 }
@@ -119,11 +119,12 @@ enum Tap {
         } catch {
             switch error.errno {
             case ENODEV:
-                throw CoveyError(.notFound, "the tap \(name) of the machine's network is gone", retryable: true)
+                throw CoveyError(.notFound, "the VM's tap device \(name) is gone", retryable: true)
             case EBUSY:
                 throw CoveyError(
-                    .conflict, "another program has the tap \(name) open", remedy: "ip tuntap show; end that program")
-            case _: throw error.coveyError.with(context: "the machine's network interface cannot be opened")
+                    .conflict, "another process has the tap device \(name) open",
+                    remedy: "find that process with ip tuntap show, and stop it")
+            case _: throw error.coveyError.with(context: "the VM's network interface cannot be opened")
             }
         }
     }

@@ -13,7 +13,7 @@ enum Reach {
     /// Errors: ``ErrorCode/unsupported`` where the user does not come to the file by its path.
     static func check(
         _ path: String, by user: UInt32, writing: Bool, what: String,
-        remedy: String = "use --driver qemu, which is given open files"
+        remedy: String = "use --driver qemu, which receives open file descriptors"
     ) throws {
         var folder = parentFolder(path)
         var isReached = true
@@ -28,7 +28,7 @@ enum Reach {
         guard isReached else {
             throw CoveyError(
                 .unsupported,
-                "cloud-hypervisor opens \(what) by its name, and the machine's user \(user) may not: \(path)",
+                "cloud-hypervisor opens \(what) by path, and the VM's user \(user) has no access: \(path)",
                 remedy: remedy)
         }
     }
@@ -37,9 +37,9 @@ enum Reach {
     static func checkBelow(_ disk: DiskPlan, by user: UInt32) throws {
         for path in disk.between + [disk.backing].compactMap({ $0 }) {
             try check(
-                path, by: user, writing: false, what: "what the disk \(disk.path) stands on",
-                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw disk "
-                    + "whatever disk.strategy says")
+                path, by: user, writing: false, what: "the backing file of disk \(disk.path)",
+                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw "
+                    + "disk regardless of disk.strategy")
         }
     }
 

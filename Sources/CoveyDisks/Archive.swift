@@ -64,7 +64,7 @@ final class Archive {
 
     private init(_ format: Format, subject: String, outer: Archive?) throws {
         guard let archive = archive_read_new() else {
-            throw CoveyError(.exhausted, "no memory to read \(subject)")
+            throw CoveyError(.exhausted, "not enough memory to read \(subject)")
         }
         self.archive = archive
         self.subject = subject
@@ -127,7 +127,7 @@ final class Archive {
             if got == 0 { return }
             total += got
             guard total <= limit else {
-                throw CoveyError(.corrupt, "\(subject) holds more than \(ByteCount(Int64(limit)).rounded)")
+                throw CoveyError(.corrupt, "\(subject) contains more than \(ByteCount(Int64(limit)).rounded)")
             }
             try body(UnsafeRawBufferPointer(rebasing: buffer[..<got]))
         }
@@ -140,7 +140,7 @@ final class Archive {
     private func failure() -> CoveyError {
         let text = archive_error_string(archive).map { String(cString: $0) }
         return CoveyError(
-            .corrupt, "\(subject) cannot be read", remedy: "fetch it again: it is damaged or not whole",
+            .corrupt, "\(subject) cannot be read", remedy: "download it again: it is damaged or incomplete",
             cause: text.map { ToolMessage(description: $0) })
     }
 }

@@ -79,7 +79,7 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
                 version > Manifest.currentVersion
             {
                 throw CoveyError(
-                    .unsupported, "\(kind) \(id) was made by a newer Covey", remedy: "run that version again",
+                    .unsupported, "\(kind) \(id) was created by a newer Covey", remedy: "run that version again",
                     resource: ResourceReference(kind, id.description))
             }
             manifest = try decoder.decode(Manifest.self, from: bytes)
@@ -97,7 +97,7 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
                 guard error.isErrno(ENOENT) else { throw error }
                 isThere = false
             }
-            guard isThere else { throw try setAside(id, "its file \(name) is missing or cut off", cause: nil) }
+            guard isThere else { throw try setAside(id, "its file \(name) is missing or truncated", cause: nil) }
         }
         return manifest
     }
@@ -174,7 +174,7 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
         try check("rename", target) { rename(path(id), target) }
         return CoveyError(
             .corrupt, "\(kind) \(id) is damaged: \(why)",
-            remedy: "make it again; what was there lies in \(target)",
+            remedy: "recreate it; the damaged files were moved to \(target)",
             resource: ResourceReference(kind, id.description), cause: cause)
     }
 }

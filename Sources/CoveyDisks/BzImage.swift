@@ -32,7 +32,7 @@ struct BzImage {
         guard let flag = bytes.number(UInt16.self, at: 0x1FE), flag == 0xAA55,
             let version = bytes.number(UInt16.self, at: 0x206), let sectors = bytes.number(UInt8.self, at: 0x1F1),
             let offset = bytes.number(UInt32.self, at: 0x248), let length = bytes.number(UInt32.self, at: 0x24C)
-        else { throw damaged("its setup header is cut off or wrong") }
+        else { throw damaged("its setup header is truncated or invalid") }
         guard version >= 0x0208 else {
             throw CoveyError(
                 .unsupported, "\(subject) has boot protocol \(version >> 8).\(version & 255), older than 2.8",
@@ -41,11 +41,11 @@ struct BzImage {
         let setup = (sectors == 0 ? 4 : Int(sectors)) + 1
         guard length > 8,
             let packed = bytes.part(at: UInt64(setup * BzImage.sector) + UInt64(offset), count: UInt64(length))
-        else { throw damaged("its payload lies outside the file") }
+        else { throw damaged("its payload is outside the file") }
         guard let compression = KernelPayload(magicOf: packed) else {
             throw CoveyError(
-                .unsupported, "the payload of \(subject) is packed in a way that is not known, or damaged",
-                remedy: "import a kernel packed with gzip, xz, zstd or lz4")
+                .unsupported, "the payload of \(subject) is damaged or uses an unknown compression",
+                remedy: "import a kernel compressed with gzip, xz, zstd or lz4")
         }
         self.compression = compression
         switch compression {
@@ -75,7 +75,7 @@ enum KernelRelease {
     static func checked(_ text: String, of subject: String) throws(CoveyError) -> String {
         let allowed = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "._+~-".contains($0)) }
         guard allowed, (1...64).contains(text.utf8.count), text.first?.isNumber == true, !text.contains("..") else {
-            throw CoveyError(.corrupt, "\(subject) names no valid kernel release", remedy: "fetch the kernel again")
+            throw CoveyError(.corrupt, "\(subject) has no valid kernel release", remedy: "fetch the kernel again")
         }
         return text
     }

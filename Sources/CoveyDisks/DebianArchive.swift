@@ -87,7 +87,7 @@ struct DebianArchive: Sendable {
             } catch let error as CoveyError where error.code == .failure || error.code == .deadline {
                 let advice =
                     options.isEmpty
-                    ? "run: apt-get update, and look at its errors" : "set image.mirror to a reachable Debian mirror"
+                    ? "run apt-get update and check its errors" : "set image.mirror to a reachable Debian mirror"
                 throw CoveyError(
                     .unavailable, "\(subject) cannot be fetched by apt",
                     remedy: "\(advice); or import a linux-image .deb file",

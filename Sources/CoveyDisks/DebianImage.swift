@@ -79,7 +79,7 @@ struct DebianImage {
         let allowed = suite.allSatisfy { $0.isASCII && ($0.isLowercase || $0.isNumber || $0 == "-") }
         guard allowed, suite.first?.isLowercase == true, suite.utf8.count <= 32 else {
             throw CoveyError(
-                .invalid, "\(suite) is no Debian suite", remedy: "use a name such as bookworm, trixie or sid")
+                .invalid, "\(suite) is not a Debian suite", remedy: "use a name such as bookworm, trixie or sid")
         }
         return suite
     }
@@ -115,7 +115,7 @@ struct DebianImage {
         } catch let error as CoveyError where error.code == .failure {
             throw CoveyError(
                 .failure, "mmdebstrap could not build Debian \(suite)",
-                remedy: "check the names of suite and packages, and that the mirror can be reached",
+                remedy: "check the suite and package names, and that the mirror is reachable",
                 cause: ToolMessage(description: complaints.withLock { $0.shortened(error.causes) }))
         }
     }

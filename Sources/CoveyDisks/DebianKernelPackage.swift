@@ -15,7 +15,7 @@ enum DebianKernelPackage {
     private static func fetch(into folder: String, from archive: DebianArchive) async throws -> String {
         let record = try await archive.records(of: [meta])
         guard let package = dependency(in: record) else {
-            throw CoveyError(.failure, "\(meta) names no kernel package")
+            throw CoveyError(.failure, "\(meta) does not depend on a kernel package")
         }
         try await archive.download([package], into: folder)
         let found = try await BlockingPool().run { _ in

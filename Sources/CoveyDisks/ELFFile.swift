@@ -46,7 +46,7 @@ struct ELFFile: ~Copyable {
         let header = try read(at: 0, count: min(64, size))
         let (offset, count) = try header.withUnsafeBytes { header in
             guard header.holds([0x7F, 0x45, 0x4C, 0x46]), let machine = header.number(UInt16.self, at: 18) else {
-                throw damaged("it is no ELF file")
+                throw damaged("it is not an ELF file")
             }
             guard header.holds([2, 1], at: 4), machine == ELFFile.machine else {
                 throw CoveyError(
@@ -56,7 +56,7 @@ struct ELFFile: ~Copyable {
             guard let offset = header.number(UInt64.self, at: 32), let length = header.number(UInt16.self, at: 54),
                 let count = header.number(UInt16.self, at: 56), length == 56, (1...64).contains(count),
                 header.number(UInt16.self, at: 16) == ELFFile.executable || header.number(UInt16.self, at: 16) == 3
-            else { throw damaged("its header is wrong") }
+            else { throw damaged("its header is invalid") }
             return (offset, count)
         }
         let table = try read(at: offset, count: UInt64(count) * 56)
@@ -66,14 +66,14 @@ struct ELFFile: ~Copyable {
                     let offset = table.number(UInt64.self, at: index * 56 + 8),
                     let address = table.number(UInt64.self, at: index * 56 + 16),
                     let length = table.number(UInt64.self, at: index * 56 + 32)
-                else { throw damaged("its program headers are cut off") }
+                else { throw damaged("its program headers are truncated") }
                 let (end, overflow) = offset.addingReportingOverflow(length)
-                guard !overflow, end <= size else { throw damaged("it is cut off") }
+                guard !overflow, end <= size else { throw damaged("it is truncated") }
                 return Segment(type: type, offset: offset, address: address, size: length)
             }
         }
         guard segments.contains(where: { $0.type == ELFFile.loadSegment && $0.size > 0 }) else {
-            throw damaged("it has nothing to load")
+            throw damaged("it has no loadable segments")
         }
     }
 
@@ -106,7 +106,7 @@ struct ELFFile: ~Copyable {
             for entry in stride(from: 0, to: table.count - 15, by: 16) {
                 guard let tag = table.number(UInt64.self, at: entry),
                     let value = table.number(UInt64.self, at: entry + 8)
-                else { throw damaged("its dynamic section is cut off") }
+                else { throw damaged("its dynamic section is truncated") }
                 if tag == 0 { break }
                 if tag == 1 { names.append(value) } else { values[tag] = value }
             }
@@ -117,11 +117,11 @@ struct ELFFile: ~Copyable {
             let home = segments.first(where: {
                 $0.type == ELFFile.loadSegment && address >= $0.address && address - $0.address < $0.size
             })
-        else { throw damaged("its names are missing") }
+        else { throw damaged("its string table is missing") }
         let text = try read(at: home.offset + (address - home.address), count: length)
         return try names.map { start in
             guard start < UInt64(text.count), let end = text[Int(start)...].firstIndex(of: 0) else {
-                throw damaged("a name is cut off")
+                throw damaged("a name is truncated")
             }
             return String(decoding: text[Int(start)..<end], as: UTF8.self)
         }
@@ -155,7 +155,7 @@ struct ELFFile: ~Copyable {
             offset += piece
         }
         throw CoveyError(
-            .corrupt, "\(subject) has no banner that names its release", remedy: "fetch the kernel again")
+            .corrupt, "\(subject) has no kernel version banner", remedy: "fetch the kernel again")
     }
 
     private func damaged(_ what: String) -> CoveyError {
@@ -164,7 +164,7 @@ struct ELFFile: ~Copyable {
 
     private func read(at offset: UInt64, count: UInt64) throws -> [UInt8] {
         let (end, overflow) = offset.addingReportingOverflow(count)
-        guard !overflow, end <= size, count <= 2 << 20 else { throw damaged("it is cut off") }
+        guard !overflow, end <= size, count <= 2 << 20 else { throw damaged("it is truncated") }
         var bytes = [UInt8](repeating: 0, count: Int(count))
         var got = 0
         while got < bytes.count {
@@ -173,7 +173,7 @@ struct ELFFile: ~Copyable {
                     pread(file.raw, buffer.baseAddress.map { $0 + got }, buffer.count - got, off_t(offset) + off_t(got))
                 }
             }
-            if more == 0 { throw damaged("it is cut off") }
+            if more == 0 { throw damaged("it is truncated") }
             got += more
         }
         return bytes

@@ -21,7 +21,7 @@ extension Ext4Builder {
                 ], environment: ["MKE2FS_CONFIG": settings], limit: .seconds(600))
             try await pool.run { @Sendable () throws in try removeFile(settings) }
         } catch {
-            let failure = FreeSpace.explain(error, in: parentFolder(target), doing: "making a file system")
+            let failure = FreeSpace.explain(error, in: parentFolder(target), doing: "creating a file system")
             try await pool.run { @Sendable () throws in try removeFile(settings) }
             throw failure
         }

@@ -121,7 +121,7 @@ struct Ext4Builder {
                 limit: .seconds(600))
             try await pool.run { @Sendable () throws in try removeFile(settings) }
         } catch {
-            throw FreeSpace.explain(error, in: parentFolder(target), doing: "making a disk image")
+            throw FreeSpace.explain(error, in: parentFolder(target), doing: "creating a disk image")
         }
     }
 

@@ -28,8 +28,8 @@ struct Ext4Superblock: Equatable {
     /// Reads the superblock. Errors: ``ErrorCode/corrupt``; ``ErrorCode/unsupported`` for a journal device.
     init(_ bytes: UnsafeRawBufferPointer, subject: String) throws(CoveyError) {
         let damaged = CoveyError(
-            .corrupt, "the file system in \(subject) is damaged: its superblock is wrong",
-            remedy: "make it again, or repair it: e2fsck -f \(subject)")
+            .corrupt, "the file system in \(subject) is damaged: its superblock is invalid",
+            remedy: "recreate it, or repair it: e2fsck -f \(subject)")
         let start = Ext4Superblock.offset
         guard Ext4Superblock.recognises(bytes), let low = bytes.number(UInt32.self, at: start + 4),
             let log = bytes.number(UInt32.self, at: start + 0x18), log <= 6,

@@ -22,7 +22,8 @@ struct FileSystemCheck {
             guard superblock.size.bytes <= size else {
                 throw CoveyError(
                     .corrupt,
-                    "\(subject) is cut off: its file system has \(superblock.size.rounded), and \(ByteCount(size).rounded) are there",
+                    "\(subject) is truncated: its file system is \(superblock.size.rounded), but the file is "
+                        + "\(ByteCount(size).rounded)",
                     remedy: "fetch or copy it again")
             }
             // A disk has whole sectors.

@@ -17,7 +17,7 @@ extension ImageStore {
     /// The files are never written to once they are published, so that hard links share them. Blocks.
     private func linked(_ id: ImageID, to source: ImageID) throws -> ImageManifest {
         if let manifest = try folder.load(id) { return manifest }
-        let gone = CoveyError.notFound("image", "\(source)", remedy: "name another image")
+        let gone = CoveyError.notFound("image", "\(source)", remedy: "specify another image")
         guard let manifest = try folder.load(source) else { throw gone }
         let staging = try folder.stage(id)
         do {

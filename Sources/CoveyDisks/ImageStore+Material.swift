@@ -69,7 +69,7 @@ extension ImageStore {
             while let entry = try archive.next() {
                 count += 1
                 guard count <= ImageStore.bundleCount else {
-                    throw CoveyError(.invalid, "\(name) is no bundle: it holds more than an image and a kernel")
+                    throw CoveyError(.invalid, "\(name) is not a bundle: it contains more than an image and a kernel")
                 }
                 let parts = entry.path.split(separator: "/").filter { $0 != "." }
                 guard parts.count == 1, entry.kind == .file, let stem = parts[0].split(separator: ".").first else {
@@ -86,7 +86,7 @@ extension ImageStore {
             }
             guard fileExists(image), fileExists(kernel) else {
                 throw CoveyError(
-                    .invalid, "\(name) is no bundle: it lacks \(fileExists(image) ? "a kernel" : "an image")",
+                    .invalid, "\(name) is not a bundle: it lacks \(fileExists(image) ? "a kernel" : "an image")",
                     remedy: "a bundle is a tar archive with a file called image and one called kernel")
             }
         }

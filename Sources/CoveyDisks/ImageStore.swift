@@ -39,7 +39,7 @@ package struct ImageStore: ImageLibrary {
                 return MadeImage(configuration: try await image.make(target, in: staging, progress))
             case .registry(let pull):
                 guard let layers else {
-                    throw CoveyError(.unsupported, "this daemon fetches nothing from registries")
+                    throw CoveyError(.unsupported, "this daemon does not support registry pulls")
                 }
                 do {
                     let made = try await LayeredImage(layers: layers, pool: pool).make(
@@ -50,7 +50,7 @@ package struct ImageStore: ImageLibrary {
                     throw error
                 }
             case .upload, .machine, .catalog:
-                throw CoveyError(.internalError, "an image of files is made by another way")
+                throw CoveyError(.internalError, "this image source does not support a direct build")
             }
         }
     }

@@ -31,7 +31,7 @@ enum KernelFile {
             throw CoveyError.wrapping(error, "kernel file cannot be read")
         }
         guard try FileFacts(descriptor: file.raw, path).kind == .file else {
-            throw CoveyError(.invalid, "\(subject) is no file")
+            throw CoveyError(.invalid, "\(subject) is not a file")
         }
         let head = try readSome(file.raw, limit: 0x300) ?? []
         return try head.withUnsafeBytes { head in
@@ -45,8 +45,8 @@ enum KernelFile {
                     remedy: "use one built for x86_64 (amd64)")
             }
             throw CoveyError(
-                .invalid, "\(subject) is no Debian package, boot image, ELF kernel or archive of them",
-                remedy: "give a linux-image .deb, a vmlinuz or a vmlinux")
+                .invalid, "\(subject) is not a Debian package, boot image, ELF kernel or archive of them",
+                remedy: "use a linux-image .deb, a vmlinuz or a vmlinux")
         }
     }
 
@@ -70,7 +70,7 @@ enum KernelFile {
             let bytes: [UInt8]
             do throws(SystemError) { bytes = try readFile(path, limit: packedLimit) } catch {
                 guard error.isErrno(EFBIG) else { throw error }
-                throw CoveyError(.invalid, "\(subject) is longer than \(ByteCount(Int64(packedLimit)).rounded)")
+                throw CoveyError(.invalid, "\(subject) is larger than \(ByteCount(Int64(packedLimit)).rounded)")
             }
             digest = try bytes.withUnsafeBytes { bytes in
                 let image = try BzImage(bytes, subject: subject)
@@ -132,7 +132,7 @@ enum KernelFile {
             try cancellation.check()
             total += bytes.count
             guard total <= unpackedLimit else {
-                throw CoveyError(.invalid, "the kernel is longer than \(ByteCount(Int64(unpackedLimit)).rounded)")
+                throw CoveyError(.invalid, "the kernel is larger than \(ByteCount(Int64(unpackedLimit)).rounded)")
             }
             try bytes.withUnsafeBytes {
                 digest.update($0)

@@ -113,14 +113,14 @@ extension KernelStore {
             // Ubuntu's kernels and their modules are in packages of their own.
             guard !isPackage else {
                 throw CoveyError(
-                    .invalid, "\(subject) holds no modules of kernel \(kernel.release)",
+                    .invalid, "\(subject) contains no modules for kernel \(kernel.release)",
                     remedy: "import it with the package that has them: covey kernel import \(subject) "
                         + "linux-modules-\(kernel.release)….deb")
             }
             guard modules == nil else {
                 throw CoveyError(
-                    .invalid, "the module tree holds nothing for kernel \(kernel.release)",
-                    remedy: "give the folder lib/modules/\(kernel.release) of this very kernel")
+                    .invalid, "the module tree has no modules for kernel \(kernel.release)",
+                    remedy: "pass this kernel's lib/modules/\(kernel.release) directory")
             }
             try makeFolder("\(tree)/\(kernel.release)", mode: 0o755)
         }

@@ -96,7 +96,7 @@ package struct KernelStore: KernelLibrary {
             return changed
         } catch {
             try await discard(staging)
-            throw FreeSpace.explain(error, in: folder.root, doing: "renewing a kernel")
+            throw FreeSpace.explain(error, in: folder.root, doing: "updating a kernel")
         }
     }
 

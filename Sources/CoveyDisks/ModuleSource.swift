@@ -34,13 +34,13 @@ struct ModuleSource {
     func unpackCollection(_ path: String) throws {
         let file = try openFile(path, .readOnly)
         try unpack(try Archive(descriptor: file.raw, .tar, subject: subject))
-        try requireKernel("holds no kernel: neither a linux-image package nor boot/vmlinuz")
+        try requireKernel("contains no kernel: neither a linux-image package nor boot/vmlinuz")
     }
 
     private func requireKernel(_ what: String) throws {
         guard let kernel, !fileExists(kernel) else { return }
         throw CoveyError(
-            .invalid, "\(subject) \(what)", remedy: "give the package that holds boot/vmlinuz, not a metapackage")
+            .invalid, "\(subject) \(what)", remedy: "use the package that contains boot/vmlinuz, not a metapackage")
     }
 
     /// Unpacks a Debian package that lies in an archive.
@@ -98,7 +98,7 @@ struct ModuleSource {
     private func target(of entry: Archive.Entry, release: String?) throws -> String? {
         let parts = entry.path.split(separator: "/").filter { $0 != "." }
         guard !parts.contains("..") else {
-            throw CoveyError(.corrupt, "\(subject) holds a path that leaves it")
+            throw CoveyError(.corrupt, "\(subject) contains a path that escapes the archive")
         }
         guard entry.kind == .file || entry.kind == .folder else { return nil }
         if let name = parts.last, entry.kind == .file, parts.count <= 2, parts.count == 1 || parts[0] == "boot",
@@ -142,6 +142,6 @@ struct ModuleSource {
     }
 
     private func tooLarge() -> CoveyError {
-        CoveyError(.invalid, "\(subject) holds more than a kernel's modules")
+        CoveyError(.invalid, "\(subject) is too large for a kernel module tree")
     }
 }

@@ -128,7 +128,7 @@ struct ModuleTree {
 
     private static func checked(_ path: Substring) throws(CoveyError) -> String {
         guard !path.hasPrefix("/"), !path.split(separator: "/").contains(".."), path.contains(".ko") else {
-            throw CoveyError(.corrupt, "the module index names a file outside of its tree")
+            throw CoveyError(.corrupt, "the module index refers to a file outside its tree")
         }
         return String(path)
     }

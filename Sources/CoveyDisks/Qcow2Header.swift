@@ -24,7 +24,7 @@ struct Qcow2Header: Equatable {
 
     /// Reads a header. Errors: ``ErrorCode/corrupt``, ``ErrorCode/unsupported`` for another version.
     init(_ bytes: UnsafeRawBufferPointer, subject: String) throws(CoveyError) {
-        let damaged = CoveyError(.corrupt, "\(subject) is a damaged qcow2 file", remedy: "fetch or make it again")
+        let damaged = CoveyError(.corrupt, "\(subject) is a damaged qcow2 file", remedy: "download or create it again")
         func number<T: FixedWidthInteger>(_ type: T.Type, _ offset: Int) throws(CoveyError) -> T {
             guard let number = bytes.number(T.self, at: offset) else { throw damaged }
             return T(bigEndian: number)
@@ -33,7 +33,7 @@ struct Qcow2Header: Equatable {
         let version = try number(UInt32.self, 4)
         guard version == 2 || version == 3 else {
             throw CoveyError(
-                .unsupported, "\(subject) is qcow2 of version \(version)",
+                .unsupported, "\(subject) has unsupported qcow2 version \(version)",
                 remedy: "convert it: qemu-img convert -O qcow2 \(subject) NEW")
         }
         guard let size = Int64(exactly: try number(UInt64.self, 24)), size > 0 else { throw damaged }
@@ -54,12 +54,12 @@ struct Qcow2Header: Equatable {
 
     /// Throws where the file is not whole in itself: it would name files of this host.
     func requireAlone(_ subject: String) throws(CoveyError) {
-        let flatten = "make it whole: qemu-img convert -O qcow2 \(subject) NEW"
+        let flatten = "flatten it: qemu-img convert -O qcow2 \(subject) NEW"
         if hasBacking {
-            throw CoveyError(.invalid, "\(subject) stands on a backing file, which is not sent", remedy: flatten)
+            throw CoveyError(.invalid, "\(subject) depends on a backing file, which is not uploaded", remedy: flatten)
         }
         if hasDataFile {
-            throw CoveyError(.invalid, "\(subject) keeps its content in another file", remedy: flatten)
+            throw CoveyError(.invalid, "\(subject) uses an external data file", remedy: flatten)
         }
         if isEncrypted {
             throw CoveyError(

@@ -29,8 +29,8 @@ enum RootConfiguration {
         }
         guard initPath != nil || !(entrypoint + command).isEmpty else {
             throw CoveyError(
-                .invalid, "\(subject) holds nothing to run: neither /sbin/init nor /bin/sh",
-                remedy: "give a root file system, or name its program with --entrypoint or --cmd")
+                .invalid, "\(subject) contains nothing to run: neither /sbin/init nor /bin/sh",
+                remedy: "use a root file system, or specify a command with --entrypoint or --cmd")
         }
         return ImageConfiguration(
             entrypoint: entrypoint, command: command,
@@ -40,6 +40,6 @@ enum RootConfiguration {
 
     private static func missing(_ path: String, _ option: String, _ subject: String) -> CoveyError {
         CoveyError(
-            .invalid, "\(subject) has no program \(path)", remedy: "name one that is there with \(option)")
+            .invalid, "\(subject) has no executable \(path)", remedy: "specify an existing executable with \(option)")
     }
 }

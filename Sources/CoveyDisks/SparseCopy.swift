@@ -41,7 +41,7 @@ enum SparseCopy {
             try cancellation.check()
             let bytes = try read(input.raw, at: offset + done, count: Int(min(Int64(piece), count - done)))
             guard !bytes.isEmpty else {
-                throw CoveyError(.corrupt, "a disk is cut off", remedy: "fetch or copy it again")
+                throw CoveyError(.corrupt, "a disk is truncated", remedy: "fetch or copy it again")
             }
             try bytes.withUnsafeBytes { try writer.write($0) }
             done += Int64(bytes.count)

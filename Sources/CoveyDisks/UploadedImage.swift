@@ -41,14 +41,14 @@ enum DiskImageFile: Equatable {
             ("an XFS file system", Array("XFSB".utf8), 0), ("a btrfs file system", Array("_BHRfS_M".utf8), 0x10040),
             ("a squashfs file system", Array("hsqs".utf8), 0), ("an ISO 9660 image", Array("CD001".utf8), 0x8001),
             ("a VMDK disk", Array("KDMV".utf8), 0), ("a VHDX disk", Array("vhdxfile".utf8), 0),
-            ("a program", [0x7F, 0x45, 0x4C, 0x46], 0), ("a zip archive", Array("PK".utf8) + [3, 4], 0),
+            ("an executable", [0x7F, 0x45, 0x4C, 0x46], 0), ("a zip archive", Array("PK".utf8) + [3, 4], 0),
         ]
-        let accepted = "give an ext4 file, a qcow2 disk, a tar archive (plain, gzip, xz, zstd) or a folder"
+        let accepted = "use an ext4 file, a qcow2 disk, a tar archive (plain, gzip, xz, zstd) or a directory"
         if head.isEmpty { return CoveyError(.invalid, "\(subject) is empty", remedy: accepted) }
         if let (what, _, _) = others.first(where: { head.holds($0.1, at: $0.2) }) {
             return CoveyError(.unsupported, "\(subject) is \(what)", remedy: accepted)
         }
-        return CoveyError(.invalid, "\(subject) is no root file system", remedy: accepted)
+        return CoveyError(.invalid, "\(subject) is not a root file system", remedy: accepted)
     }
 }
 
@@ -132,7 +132,7 @@ struct UploadedImage {
             let explained = FreeSpace.explain(error, in: parentFolder(target), doing: "converting \(name)")
             if (explained as? CoveyError)?.code == .exhausted { throw explained }
             throw CoveyError(
-                .corrupt, "\(name) cannot be read as \(format)", remedy: "look at it: qemu-img check \(name)",
+                .corrupt, "\(name) cannot be read as \(format)", remedy: "check it: qemu-img check \(name)",
                 cause: error)
         }
     }
@@ -175,7 +175,7 @@ struct UploadedImage {
             let header = try Qcow2Header(head, subject: "the disk of vm \(vm)")
             guard !header.hasDataFile, !header.isEncrypted, let named = Qcow2Header.backing(head), below.contains(named)
             else {
-                throw CoveyError(.corrupt, "the disk of vm \(vm) does not stand on its image")
+                throw CoveyError(.corrupt, "the disk of vm \(vm) is not based on its image")
             }
             return header.size
         }
@@ -192,7 +192,8 @@ struct UploadedImage {
         }
         guard let part else {
             throw CoveyError(
-                .unsupported, "\(name) is a disk without an ext4 partition", remedy: "give one whose root is ext4")
+                .unsupported, "\(name) is a disk without an ext4 partition",
+                remedy: "use a disk with an ext4 root partition")
         }
         try await pool.run { cancellation in
             try SparseCopy.range(
@@ -234,7 +235,7 @@ struct UploadedImage {
             return try await unpackTree(file, at: target, name, in: staging, progress)
         }
         guard try await pool.run({ _ in fileExists(raw) }) else {
-            throw CoveyError(.invalid, "\(name) is no root file system", remedy: "give an ext4 file or a tar archive")
+            throw CoveyError(.invalid, "\(name) is not a root file system", remedy: "use an ext4 file or a tar archive")
         }
         if case .compressed = try await look(raw, name) {
             throw CoveyError(.invalid, "\(name) is compressed twice", remedy: "decompress it once")
@@ -246,7 +247,7 @@ struct UploadedImage {
     private func unpackTree(
         _ file: String, at target: String, _ name: String, in staging: String, _ progress: @escaping ProgressHandler
     ) async throws {
-        guard let layers else { throw CoveyError(.unsupported, "this daemon unpacks no archives") }
+        guard let layers else { throw CoveyError(.unsupported, "this daemon does not support archive imports") }
         try await ArchivedRoot(layers: layers, pool: pool).make(target, of: file, name: name, in: staging, progress)
     }
 

@@ -55,7 +55,7 @@ package struct VolumeStore: VolumeLibrary {
             } catch let error as SystemError where error.isErrno(ENOENT) {
                 throw CoveyError(
                     .notFound, "the file of volume \(id) is missing: \(place(id))/\(VolumeStore.file)",
-                    remedy: "put it back, or detach the volume and remove it",
+                    remedy: "restore the file, or detach the volume and remove it",
                     resource: ResourceReference("volume", id.description))
             }
         }
@@ -111,7 +111,7 @@ package struct VolumeStore: VolumeLibrary {
             _ = try await pool.run { _ in try check("rename", path) { rename(temporary, path) } }
         } catch {
             try await pool.run { _ in try removeFile(temporary) }
-            throw CoveyError.wrapping(error, "the scratch disk cannot be made")
+            throw CoveyError.wrapping(error, "the scratch disk cannot be created")
         }
     }
 
@@ -166,7 +166,8 @@ package struct VolumeStore: VolumeLibrary {
         } catch {
             guard error.isErrno(EFBIG) || error.isErrno(EINVAL) else { throw error }
             throw CoveyError(
-                .invalid, "the host's file system holds no file of \(size.rounded)", remedy: "ask for less")
+                .invalid, "the host's file system does not support a file of \(size.rounded)",
+                remedy: "use a smaller size")
         }
     }
 }

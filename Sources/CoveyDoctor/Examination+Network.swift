@@ -5,7 +5,7 @@ extension Examination {
     /// What networks need.
     var network: [Finding] {
         guard root.hasNetworks else {
-            return [Finding("network.mode", .pass, "networks are off by configuration")]
+            return [Finding("network.mode", .pass, "networking is disabled in the configuration")]
         }
         var findings = [Self.tap(host), sockets, forwarding]
         findings += firewall + [listener].compactMap(\.self) + overlaps
@@ -17,15 +17,15 @@ extension Examination {
         let check = "network.tun"
         guard let device = host.resolved("/dev/net/tun") else {
             return Finding(
-                check, .failure, "/dev/net/tun is not there: no interfaces for machines", remedy: "modprobe tun",
+                check, .failure, "/dev/net/tun is missing: VMs cannot have network interfaces", remedy: "modprobe tun",
                 repair: .loadModule("tun"))
         }
         guard case .characters(major: 10, minor: 200) = device.kind else {
             return Finding(
-                check, .failure, "/dev/net/tun is no device of the kernel's",
+                check, .failure, "/dev/net/tun is not a TUN device",
                 remedy: "rm /dev/net/tun && modprobe tun")
         }
-        return Finding(check, .pass, "/dev/net/tun makes interfaces for machines")
+        return Finding(check, .pass, "/dev/net/tun is available")
     }
 
     /// The kernel's families, as `/proc/net/protocols` lists them.
@@ -37,8 +37,8 @@ extension Examination {
         return protocols.contains("TCPv6")
             ? Finding("network.ipv6", .pass, "the kernel has IPv4 and IPv6")
             : Finding(
-                "network.ipv6", .warning, "this kernel has no IPv6: machines get IPv4 alone",
-                remedy: "boot without ipv6.disable=1 where they need it")
+                "network.ipv6", .warning, "this kernel has no IPv6: VMs get IPv4 only",
+                remedy: "boot without ipv6.disable=1 if VMs need IPv6")
     }
 
     /// The daemon turns it on with its first network; another program may have turned it off again.
@@ -48,10 +48,10 @@ extension Examination {
         guard let value else {
             return Finding(check, .failure, "\(path) cannot be read", remedy: "mount proc")
         }
-        if value == "1" { return Finding(check, .pass, "packets are forwarded between links") }
+        if value == "1" { return Finding(check, .pass, "IP forwarding is enabled") }
         guard host.user != 0 || host.isWritable(path) else {
             return Finding(
-                check, .failure, "packets are not forwarded, and \(path) cannot be written",
+                check, .failure, "IP forwarding is disabled, and \(path) is not writable",
                 remedy: "mount /proc/sys writable for the daemon, or set net.ipv4.ip_forward=1 outside")
         }
         // Not /sys, which shows the network that it was mounted in.
@@ -61,11 +61,11 @@ extension Examination {
         let bridges = links.filter { link in root.instance.map { link.hasPrefix("b\($0)") } ?? false }
         guard bridges.isEmpty else {
             return Finding(
-                check, .failure, "packets are not forwarded between links: machines reach nothing outside",
-                remedy: "sysctl net.ipv4.ip_forward=1; see which program turned it off",
+                check, .failure, "IP forwarding is disabled: VMs cannot reach external networks",
+                remedy: "sysctl net.ipv4.ip_forward=1; check which software disabled it",
                 repair: .setKernelSetting("net.ipv4.ip_forward", "1"))
         }
-        return Finding(check, .pass, "packets are not forwarded between links yet: the first network turns it on")
+        return Finding(check, .pass, "IP forwarding is disabled; the first network enables it")
     }
 
     /// Whether the kernel takes firewall rules, and whether packets within a bridge pass rules of others that know
@@ -78,7 +78,7 @@ extension Examination {
             return [
                 Finding(
                     "network.nftables", .failure,
-                    "the kernel takes no rules of nftables: \(lines.first ?? "it does not say why")",
+                    "the kernel rejects nftables rules: \(lines.first ?? "no reason reported")",
                     remedy: "modprobe nf_tables", repair: .loadModule("nf_tables"))
             ]
         }
@@ -86,7 +86,7 @@ extension Examination {
         let tables = lines.map { $0.split(separator: " ") }.filter { $0.count > 2 && !$0[2].hasPrefix("covey-") }
         let legacy = host.text("/proc/net/ip_tables_names")?.split(separator: "\n").contains("filter") ?? false
         return [
-            Finding("network.nftables", .pass, "the kernel takes rules of nftables"),
+            Finding("network.nftables", .pass, "the kernel supports nftables"),
             bridgedPackets(hasRules: legacy || tables.contains { ["ip", "ip6", "inet"].contains($0[1]) }),
         ]
     }
@@ -96,13 +96,13 @@ extension Examination {
         let names = ["iptables", "ip6tables"].map { "bridge-nf-call-\($0)" }
         let on = names.filter { host.text("/proc/sys/net/bridge/\($0)")?.hasPrefix("1") ?? false }
         guard !on.isEmpty, hasRules else {
-            return Finding(check, .pass, "packets within a bridge pass no rules of others")
+            return Finding(check, .pass, "bridged packets bypass the host's other firewall rules")
         }
         return Finding(
             check, .warning,
-            "packets within a bridge pass the host's other rules, which may drop what machines of a network send each other",
+            "bridged packets pass through the host's other firewall rules, which may drop traffic between VMs",
             remedy: on.map { "sysctl net.bridge.\($0)=0" }.joined(separator: "; ")
-                + ", where no other program needs it")
+                + ", unless other software needs it")
     }
 
     /// Whether another program answers where machines' names are asked for. A daemon that runs does so itself.
@@ -115,9 +115,9 @@ extension Examination {
         }
         return isHeld
             ? Finding(
-                check, .failure, "another program holds \(place), where machines' names are to be answered",
-                remedy: "end it (ss -lunp 'sport = :\(names.port)'), or set network.names")
-            : Finding(check, .pass, "\(place) is free for machines' names")
+                check, .failure, "another process uses \(place), the DNS address for VM names",
+                remedy: "stop it (ss -lunp 'sport = :\(names.port)'), or set network.names")
+            : Finding(check, .pass, "\(place) is free for DNS")
     }
 
     /// Networks whose addresses the host has a route to elsewhere.
@@ -129,13 +129,12 @@ extension Examination {
         return root.blocks.sorted { $0.key < $1.key }.map { name, block in
             let check = "network.block.\(name)"
             guard let route = routes.first(where: { $0.block.overlaps(block) }) else {
-                return Finding(check, .pass, "the host has no other way to network \(name), \(block)")
+                return Finding(check, .pass, "no host route conflicts with network \(name), \(block)")
             }
             return Finding(
                 check, .warning,
-                "network \(name) has \(block), and the host has a route to \(route.block) by \(route.link): one of both is out "
-                    + "of reach",
-                remedy: "make a network with another --block, or take the route away")
+                "network \(name) (\(block)) conflicts with the host's route to \(route.block) via \(route.link)",
+                remedy: "create a network with another --block, or remove the route")
         }
     }
 }

@@ -26,11 +26,11 @@ extension Examination {
         guard let space = host.space(host.place + nearest(host, path)) else { return nil }
         let check = "room.\(name)"
         let text = "\(ByteCount(space.free).rounded) of \(ByteCount(space.total).rounded) are free for \(path)"
-        let remedy = "free some: covey system df, covey image prune"
+        let remedy = "free up space: covey system df, covey image prune"
         // A disk and a log have to fit.
         if space.free < 16 << 20 { return Finding(check, .failure, text, remedy: remedy) }
         if let files = space.freeFiles, files < 100 {
-            return Finding(check, .failure, "only \(files) files can still be made in \(path)", remedy: remedy)
+            return Finding(check, .failure, "only \(files) inodes are free in \(path)", remedy: remedy)
         }
         if space.free < 2 << 30 { return Finding(check, .warning, text, remedy: remedy) }
         return Finding(check, .pass, text)
@@ -43,24 +43,25 @@ extension Examination {
         let check = "disk.state"
         guard let mount = MountList(host.text("/proc/self/mountinfo") ?? "").mount(of: root.state) else {
             return Finding(
-                check, .warning, "/proc/self/mountinfo does not say what \(root.state) lies on", remedy: "mount proc")
+                check, .warning, "/proc/self/mountinfo does not list the file system of \(root.state)",
+                remedy: "mount proc")
         }
         if mount.isReadOnly {
             return Finding(
-                check, .failure, "\(root.state) lies on \(mount.point), which is mounted read-only",
+                check, .failure, "\(root.state) is on \(mount.point), which is mounted read-only",
                 remedy: "mount -o remount,rw \(mount.point)")
         }
         if Self.distant.contains(mount.kind) {
             return Finding(
-                check, .failure, "\(root.state) lies on \(mount.kind), which does not keep it durably",
-                remedy: "put the daemon's folders on a local file system")
+                check, .failure, "\(root.state) is on \(mount.kind), which does not guarantee durability",
+                remedy: "put the daemon's directories on a local file system")
         }
         if ["tmpfs", "ramfs"].contains(mount.kind) {
             return Finding(
-                check, .warning, "\(root.state) lies on \(mount.kind) and is gone after a reboot",
-                remedy: "put the daemon's folders on a disk")
+                check, .warning, "\(root.state) is on \(mount.kind) and will be lost at a reboot",
+                remedy: "put the daemon's directories on a disk")
         }
-        return Finding(check, .pass, "\(root.state) lies on \(mount.kind)")
+        return Finding(check, .pass, "\(root.state) is on \(mount.kind)")
     }
 }
 

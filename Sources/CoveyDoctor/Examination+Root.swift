@@ -8,7 +8,7 @@ extension Examination {
         for (name, path) in [("state", root.state), ("machines", root.machines)] {
             guard let facts = host.facts(path) else {
                 findings.append(
-                    Finding("permission.\(name)", .pass, "\(path) is not there yet: the daemon makes it"))
+                    Finding("permission.\(name)", .pass, "\(path) does not exist yet: the daemon creates it"))
                 continue
             }
             findings.append(permission(name, path, facts, allowed: 0o700))
@@ -22,7 +22,7 @@ extension Examination {
             } else if facts.kind != .socket {
                 findings.append(
                     Finding(
-                        "permission.socket", .failure, "\(root.socket) is no socket: the daemon cannot serve there",
+                        "permission.socket", .failure, "\(root.socket) is not a socket: the daemon cannot listen there",
                         remedy: "move it away"))
             }
         }
@@ -34,8 +34,8 @@ extension Examination {
         let group = root.socketGroup.map { Int64($0) } ?? 0
         guard found.state == .pass, facts.group != group else { return found }
         return Finding(
-            found.check, .warning, "\(root.socket) belongs to group \(facts.group), and group \(group) is to use it",
-            remedy: "restart the daemon: it gives the socket to the group of socket.group")
+            found.check, .warning, "\(root.socket) belongs to group \(facts.group) instead of group \(group)",
+            remedy: "restart the daemon to apply socket.group")
     }
 
     private func permission(_ name: String, _ path: String, _ facts: NodeFacts, allowed: UInt32) -> Finding {
@@ -49,7 +49,7 @@ extension Examination {
         guard mode & ~allowed == 0 else {
             let wanted = mode & allowed
             return Finding(
-                check, .failure, "\(path) has mode \(octal(mode)): others may get at it",
+                check, .failure, "\(path) has mode \(octal(mode)): other users have access",
                 remedy: "chmod \(octal(wanted)) \(path)", repair: .setMode(path, wanted))
         }
         return Finding(check, .pass, "\(path) has mode \(octal(mode))")

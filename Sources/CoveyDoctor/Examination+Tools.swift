@@ -21,19 +21,19 @@ extension Examination {
     private var needs: [ToolNeed] {
         var needs = [
             ToolNeed(
-                name: "qemu-img", package: "qemu-utils", purpose: "images of qcow2 files", versionFlag: "--version"),
+                name: "qemu-img", package: "qemu-utils", purpose: "qcow2 images", versionFlag: "--version"),
             // The first with assume_storage_prezeroed.
             ToolNeed(
                 name: "mke2fs", package: "e2fsprogs", purpose: "images and volumes", versionFlag: "-V", oldest: [1, 47]),
-            ToolNeed(name: "e2fsck", package: "e2fsprogs", purpose: "images of files"),
+            ToolNeed(name: "e2fsck", package: "e2fsprogs", purpose: "image register"),
             ToolNeed(name: "debugfs", package: "e2fsprogs", purpose: "images"),
             ToolNeed(name: "depmod", package: "kmod", purpose: "kernel import"),
             ToolNeed(name: "unshare", package: "util-linux", purpose: "image build"),
-            ToolNeed(name: "setpriv", package: "util-linux", purpose: "images of files"),
-            ToolNeed(name: "prlimit", package: "util-linux", purpose: "images of files"),
+            ToolNeed(name: "setpriv", package: "util-linux", purpose: "image register"),
+            ToolNeed(name: "prlimit", package: "util-linux", purpose: "image register"),
             ToolNeed(name: "apt-get", package: "apt", state: .warning, purpose: "kernel import debian"),
             ToolNeed(name: "mmdebstrap", package: "mmdebstrap", state: .warning, purpose: "image build debian"),
-            ToolNeed(name: "busybox", package: "busybox-static", state: .warning, purpose: "the image busybox"),
+            ToolNeed(name: "busybox", package: "busybox-static", state: .warning, purpose: "the busybox image"),
         ]
         if root.hasNetworks {
             // The first whose JSON can be read and written.
@@ -58,20 +58,21 @@ extension Examination {
         let check = "tool.\(need.name)"
         let install = "apt-get install \(need.package)"
         guard let path = host.program(need.name) else {
-            return Finding(check, need.state, "\(need.name) is not installed: no \(need.purpose)", remedy: install)
+            return Finding(
+                check, need.state, "\(need.name) is not installed (needed for \(need.purpose))", remedy: install)
         }
         guard let flag = need.versionFlag else { return Finding(check, .pass, path) }
         guard let output = host.output(path, [flag]), output.isSuccess else {
             return Finding(
-                check, need.state, "\(path) cannot be run: no \(need.purpose)",
-                remedy: "install it anew: apt-get install --reinstall \(need.package)")
+                check, need.state, "\(path) cannot be run (needed for \(need.purpose))",
+                remedy: "reinstall it: apt-get install --reinstall \(need.package)")
         }
         guard let version = Self.version(in: output.text) else { return Finding(check, .pass, path) }
         let text = version.map(String.init).joined(separator: ".")
         if version.lexicographicallyPrecedes(need.oldest) {
             let oldest = need.oldest.map(String.init).joined(separator: ".")
             return Finding(
-                check, need.state, "\(need.name) \(text) is too old: no \(need.purpose)",
+                check, need.state, "\(need.name) \(text) is too old (needed for \(need.purpose))",
                 remedy: "install \(oldest) or later: \(install)")
         }
         return Finding(check, .pass, "\(path) \(text)")
@@ -94,8 +95,8 @@ extension Examination {
             host.program(path) != nil
                 ? Finding("program.covey-\(name)", .pass, path)
                 : Finding(
-                    "program.covey-\(name)", .failure, "\(path) is not there or cannot be executed",
-                    remedy: "install it beside covey, or name it in the configuration: program.\(name)")
+                    "program.covey-\(name)", .failure, "\(path) is missing or not executable",
+                    remedy: "install it beside covey, or set program.\(name) in the configuration")
         }
     }
 }

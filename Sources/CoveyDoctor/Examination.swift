@@ -34,8 +34,8 @@ package struct Examination: Sendable {
         if let error = room(host, "machines", folder)?.error(.exhausted) { throw error }
         for file in files where !host.isReadable(file) {
             throw CoveyError(
-                .notFound, "\(file) cannot be read, and the machine boots from it",
-                remedy: "make it anew: covey image rm or covey kernel rm, and import it again")
+                .notFound, "the VM's boot file \(file) cannot be read",
+                remedy: "remove it with covey image rm or covey kernel rm, and import it again")
         }
         if hasInterfaces, let error = tap(host).error(.unsupported) { throw error }
     }
@@ -49,7 +49,7 @@ package struct Examination: Sendable {
         host.machine == "x86_64"
             ? Finding("host.architecture", .pass, "x86_64")
             : Finding(
-                "host.architecture", .failure, "this host is \(host.machine)", remedy: "machines run on x86_64 hosts")
+                "host.architecture", .failure, "this host is \(host.machine)", remedy: "use an x86_64 host")
     }
 
     private var kernel: Finding {
@@ -64,12 +64,13 @@ package struct Examination: Sendable {
 
     private var memory: Finding {
         guard let free = kilobytes("MemAvailable"), let total = kilobytes("MemTotal") else {
-            return Finding("host.memory", .warning, "/proc/meminfo says nothing of memory", remedy: "mount proc")
+            return Finding(
+                "host.memory", .warning, "/proc/meminfo does not report the available memory", remedy: "mount proc")
         }
         let text = "\(ByteCount(free).rounded) of \(ByteCount(total).rounded) memory available"
         guard free < 512 << 20 else { return Finding("host.memory", .pass, text) }
         return Finding(
-            "host.memory", .warning, text, remedy: "a machine takes 256 MiB unless it is told otherwise: free some")
+            "host.memory", .warning, text, remedy: "free up memory: a VM uses 256 MiB by default")
     }
 
     private func kilobytes(_ name: String) -> Int64? {
@@ -83,31 +84,31 @@ package struct Examination: Sendable {
         let wanted: Set<Substring> = ["cpu", "memory", "pids"]
         let unified = Set((host.text("/sys/fs/cgroup/cgroup.controllers") ?? "").split { $0 == " " || $0 == "\n" })
         if wanted.isSubset(of: unified) {
-            return Finding("host.cgroups", .pass, "control groups of version 2 with cpu, memory and pids")
+            return Finding("host.cgroups", .pass, "cgroup v2 with cpu, memory and pids")
         }
         let first = wanted.filter { host.facts("/sys/fs/cgroup/\($0)") != nil }
         if first.count == wanted.count {
-            return Finding("host.cgroups", .pass, "control groups of version 1 with cpu, memory and pids")
+            return Finding("host.cgroups", .pass, "cgroup v1 with cpu, memory and pids")
         }
         let missing = wanted.subtracting(unified).subtracting(first).sorted().joined(separator: ", ")
         return Finding(
-            "host.cgroups", .warning, "no control groups for \(missing): these limits cannot be set",
+            "host.cgroups", .warning, "no cgroup controllers for \(missing): these limits cannot be set",
             remedy: "boot with systemd, or mount cgroup2 at /sys/fs/cgroup")
     }
 
     private var descriptors: Finding {
         host.descriptors >= 8192
-            ? Finding("host.descriptors", .pass, "a process may open \(host.descriptors) descriptors")
+            ? Finding("host.descriptors", .pass, "the open file limit is \(host.descriptors)")
             : Finding(
-                "host.descriptors", .warning, "a process may open only \(host.descriptors) descriptors",
-                remedy: "a machine takes about 20: raise the hard limit (ulimit -Hn, LimitNOFILE)")
+                "host.descriptors", .warning, "the open file limit is only \(host.descriptors)",
+                remedy: "each VM needs about 20: raise the hard limit (ulimit -Hn, LimitNOFILE)")
     }
 
     private var user: Finding {
         host.user == 0
-            ? Finding("host.user", .pass, "this is root")
+            ? Finding("host.user", .pass, "running as root")
             : Finding(
-                "host.user", .warning, "this is user \(host.user): what only root may see was not looked at",
+                "host.user", .warning, "running as user \(host.user): checks that need root were skipped",
                 remedy: "sudo covey doctor")
     }
 }

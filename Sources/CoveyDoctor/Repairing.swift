@@ -23,7 +23,7 @@ extension Repair {
         }
     }
 
-    private var unreadable: CoveyError { CoveyError(.invalid, "a repair of \(subject) that cannot be read") }
+    private var unreadable: CoveyError { CoveyError(.invalid, "invalid repair action for \(subject)") }
 
     private func loadModule() throws {
         guard let folder = HostView.programFolders.first(where: { access("\($0)/modprobe", X_OK) == 0 }) else {
@@ -34,7 +34,7 @@ extension Repair {
             let why = output.text.split(separator: "\n").first.map { ": \($0)" } ?? ""
             throw CoveyError(
                 .failure, "the kernel module \(subject) cannot be loaded\(why)",
-                remedy: "boot a kernel that has it, as the distribution's own")
+                remedy: "boot a kernel that has it, such as the distribution's")
         }
     }
 }

@@ -32,18 +32,20 @@ package struct CertificateAge: Hashable, Sendable {
     package func finding(_ check: String, _ path: String, at now: Timestamp) -> Finding {
         if ends < now {
             return Finding(
-                check, .failure, "\(subject) in \(path) has ended on \(ends)", remedy: "put a new one in its place")
+                check, .failure, "\(subject) in \(path) expired on \(ends)", remedy: "replace it with a new certificate"
+            )
         }
         if begins > now {
             return Finding(
-                check, .failure, "\(subject) in \(path) begins on \(begins)",
-                remedy: "see whether this host's clock is right")
+                check, .failure, "\(subject) in \(path) is not valid before \(begins)",
+                remedy: "check this host's clock")
         }
         if ends < now.advanced(by: Self.notice) {
             return Finding(
-                check, .warning, "\(subject) in \(path) ends on \(ends)", remedy: "put a new one in its place")
+                check, .warning, "\(subject) in \(path) expires on \(ends)", remedy: "replace it with a new certificate"
+            )
         }
-        return Finding(check, .pass, "\(path) is good until \(ends)")
+        return Finding(check, .pass, "\(path) is valid until \(ends)")
     }
 
     /// The certificates of a PEM file, in their order; keys in it are passed over. Errors: ``ErrorCode/invalid`` for a
@@ -56,7 +58,8 @@ package struct CertificateAge: Hashable, Sendable {
                 .map { try Certificate(pemDocument: $0) }
         } catch {
             throw CoveyError(
-                .invalid, "\(path) holds a certificate that cannot be read", remedy: "put another one in its place")
+                .invalid, "\(path) contains a certificate that cannot be read",
+                remedy: "replace it with a valid certificate")
         }
         let ages = certificates.map { certificate in
             CertificateAge(
@@ -64,7 +67,7 @@ package struct CertificateAge: Hashable, Sendable {
                 ends: Timestamp(certificate.notValidAfter))
         }
         guard !ages.isEmpty else {
-            throw CoveyError(.invalid, "\(path) holds no certificate in PEM form", remedy: "name another file")
+            throw CoveyError(.invalid, "\(path) contains no PEM certificate", remedy: "specify another file")
         }
         return ages
     }

@@ -66,7 +66,7 @@ package struct EtcdAddress: Hashable, Sendable, CustomStringConvertible {
             guard let endpoint = Self.endpoint(member) else {
                 throw Self.refusal(text, "has a member that is not HOST:PORT: \"\(member)\"")
             }
-            guard !endpoints.contains(endpoint) else { throw Self.refusal(text, "names \(endpoint) twice") }
+            guard !endpoints.contains(endpoint) else { throw Self.refusal(text, "lists \(endpoint) twice") }
             endpoints.append(endpoint)
         }
         var prefix = place.count > 1 ? String(place[1]) : ""
@@ -78,7 +78,7 @@ package struct EtcdAddress: Hashable, Sendable, CustomStringConvertible {
                 || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) || "._-/".utf8.contains(byte)
         }
         guard allowed, !prefix.hasPrefix("/"), prefix.utf8.count <= Self.prefixLimit else {
-            throw Self.refusal(text, "has a prefix of other than \(Self.prefixLimit) letters, digits and ._-/")
+            throw Self.refusal(text, "has an invalid prefix: use at most \(Self.prefixLimit) letters, digits and ._-/")
         }
         self.endpoints = endpoints
         self.prefix = prefix
@@ -113,14 +113,14 @@ package struct EtcdAddress: Hashable, Sendable, CustomStringConvertible {
             guard pair.count == 2 else { throw refusal(text, "has an option without a value: \"\(item)\"") }
             switch pair[0] {
             case "ca", "cert", "key":
-                guard pair[1].hasPrefix("/") else { throw refusal(text, "has \(pair[0]) with no absolute path") }
+                guard pair[1].hasPrefix("/") else { throw refusal(text, "needs an absolute path for \(pair[0])") }
                 guard files.updateValue(pair[1], forKey: pair[0]) == nil else {
                     throw refusal(text, "has \(pair[0]) twice")
                 }
             case "tls":
-                guard pair[1] == "yes" else { throw refusal(text, "has tls other than yes") }
+                guard pair[1] == "yes" else { throw refusal(text, "has a value for tls other than yes") }
                 wanted = true
-            case _: throw refusal(text, "has an option that is none of ca, cert, key and tls: \"\(pair[0])\"")
+            case _: throw refusal(text, "has an option other than ca, cert, key and tls: \"\(pair[0])\"")
             }
         }
         guard (files["cert"] == nil) == (files["key"] == nil) else {

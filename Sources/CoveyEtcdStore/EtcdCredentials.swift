@@ -28,7 +28,7 @@ struct EtcdCredentials: Hashable, Sendable {
         guard let path else { return nil }
         do throws(SystemError) { return try readFile(path, limit: 1 << 20) } catch {
             throw CoveyError(
-                .invalid, "\(path) cannot be read", remedy: "see that the files of ca, cert and key are there",
+                .invalid, "\(path) cannot be read", remedy: "check that the ca, cert and key files exist",
                 cause: error)
         }
     }
@@ -40,9 +40,8 @@ struct EtcdCredentials: Hashable, Sendable {
             let words = EtcdCredentials.untimely(own, now)
         {
             return CoveyError(
-                .unavailable, "our certificate \(path) \(words)",
-                remedy: "put a new certificate and its key in the place of the files by rename; they are read again "
-                    + "by themselves")
+                .unavailable, "the client certificate \(path) \(words)",
+                remedy: "replace the certificate and key files by rename; they are reloaded automatically")
         }
         let trusted = EtcdCredentials.certificates(authorities)
         guard let path = tls.authorities, let last = trusted.max(by: { $0.notValidAfter < $1.notValidAfter }),
@@ -50,8 +49,8 @@ struct EtcdCredentials: Hashable, Sendable {
             let words = EtcdCredentials.untimely(last, now)
         else { return nil }
         return CoveyError(
-            .unavailable, "no authority in \(path) counts: the last \(words)",
-            remedy: "put a file with the members' authority in its place by rename; it is read again by itself")
+            .unavailable, "no CA certificate in \(path) is valid: the last \(words)",
+            remedy: "replace the file with the members' CA certificate by rename; it is reloaded automatically")
     }
 
     private static func certificates(_ pem: [UInt8]?) -> [Certificate] {
@@ -69,8 +68,8 @@ struct EtcdCredentials: Hashable, Sendable {
         func text(_ date: Date) -> String {
             Timestamp(milliseconds: Int64(date.timeIntervalSince1970 * 1000)).description
         }
-        if certificate.notValidAfter < now { return "ended at \(text(certificate.notValidAfter))" }
-        if certificate.notValidBefore > now { return "begins at \(text(certificate.notValidBefore))" }
+        if certificate.notValidAfter < now { return "expired at \(text(certificate.notValidAfter))" }
+        if certificate.notValidBefore > now { return "is not valid before \(text(certificate.notValidBefore))" }
         return nil
     }
 }

@@ -48,7 +48,7 @@ struct EtcdFailure: Error {
             return .elsewhere(
                 error(
                     .unavailable, "cannot be reached",
-                    "see that etcd runs there, that the network lets us reach it, and that certificates fit"))
+                    "check that etcd is running and reachable there, and that the certificates match"))
         }
         switch status {
         case .cancelled, .unknown, .deadlineExceeded, .aborted, .internalError, .unavailable, .ok:
@@ -56,44 +56,50 @@ struct EtcdFailure: Error {
             case .repeatable:
                 return .elsewhere(
                     error(
-                        .unavailable, "does not answer",
-                        "see with `etcdctl endpoint status --cluster` whether most members run and have a leader"))
+                        .unavailable, "does not respond",
+                        "check that a majority of members are up and have a leader: etcdctl endpoint status --cluster"))
             case .write:
                 return .final(
                     error(
-                        .outcomeUnknown, "did not say whether it wrote",
-                        "see with `etcdctl endpoint status --cluster` whether most members run and have a leader"))
+                        .outcomeUnknown, "did not confirm the write",
+                        "check that a majority of members are up and have a leader: etcdctl endpoint status --cluster"))
             }
         case .invalidArgument:
             return .final(
                 error(
                     .invalid, "refused the request",
-                    "give etcd --max-request-bytes of 1.5 MiB and --max-txn-ops of 128 at least (its defaults)"))
-        case .notFound: return .final(error(.notFound, "does not have it", nil))
-        case .alreadyExists: return .final(error(.conflict, "has it already", nil))
+                    "run etcd with --max-request-bytes of at least 1.5 MiB and --max-txn-ops of at least 128 "
+                        + "(its defaults)"))
+        case .notFound: return .final(error(.notFound, "did not find the resource", nil))
+        case .alreadyExists: return .final(error(.conflict, "already has the resource", nil))
         case .permissionDenied:
             return .final(
-                error(.denied, "forbids it", "give our user a role that reads and writes the store's prefix"))
+                error(
+                    .denied, "denied permission",
+                    "give the daemon's etcd user a role with read and write access to the store's prefix"))
         case .unauthenticated:
             return .final(
-                error(.unauthenticated, "does not know us", "name a certificate that it takes: ?cert=FILE&key=FILE"))
+                error(
+                    .unauthenticated, "rejected the credentials",
+                    "specify a client certificate that it accepts: ?cert=FILE&key=FILE"))
         case .resourceExhausted:
             return .noSpace(
                 error(
-                    .exhausted, "has no room",
+                    .exhausted, "is out of space",
                     "compact and defragment it, or raise --quota-backend-bytes, then `etcdctl alarm disarm`; "
-                        + "the daemon goes on by itself", retryable: true))
+                        + "the daemon recovers automatically", retryable: true))
         case .failedPrecondition:
             return .elsewhere(
-                error(.unavailable, "cannot do it now", "wait, or ask a voting member of etcd 3.4 or later"))
+                error(.unavailable, "cannot serve the request now", "wait, or use a voting member of etcd 3.4 or later")
+            )
         case .outOfRange:
             return .outOfRange(error(.invalid, "does not have that revision", nil))
         case .unimplemented:
-            return .final(error(.unsupported, "does not know the call", "use etcd 3.4 or later"))
+            return .final(error(.unsupported, "does not support the call", "use etcd 3.4 or later"))
         case .dataLoss:
             return .final(
                 error(
-                    .corrupt, "says that the cluster is corrupt",
+                    .corrupt, "reports that the cluster is corrupt",
                     "see `etcdctl alarm list`, replace the damaged member, or restore a snapshot"))
         }
     }

@@ -87,15 +87,15 @@ package final class EtcdHealth: Sendable {
             if !pool.isOurs(status.header) {
                 member.trouble = CoveyError(
                     .invalid, "the etcd at \(endpoint) belongs to another cluster",
-                    remedy: "name members of one cluster only")
+                    remedy: "list members of one cluster only")
             } else if !member.hasLeader {
                 member.trouble = CoveyError(
-                    .unavailable, "the etcd at \(endpoint) knows no leader",
-                    remedy: "see that most members run and reach each other")
+                    .unavailable, "the etcd at \(endpoint) has no leader",
+                    remedy: "check that a majority of members are running and can reach each other")
             } else if status.isLearner {
                 member.trouble = CoveyError(
-                    .unavailable, "the etcd at \(endpoint) is a learner, which answers nothing",
-                    remedy: "promote it, or name others")
+                    .unavailable, "the etcd at \(endpoint) is a learner and does not serve requests",
+                    remedy: "promote it, or list other members")
             }
         } catch let failure as EtcdFailure {
             switch failure.verdict(.repeatable) {
@@ -134,13 +134,13 @@ package final class EtcdHealth: Sendable {
         }
         if alarms.contains("NOSPACE") {
             return CoveyError(
-                .exhausted, "\(address): the database has no space (alarm NOSPACE); what is stored can be read",
+                .exhausted, "\(address): the database has no space (alarm NOSPACE); reads still work",
                 remedy: "compact and defragment it, or raise --quota-backend-bytes, then `etcdctl alarm disarm`",
                 retryable: true)
         }
         let ill = members.filter { $0.trouble != nil }
         guard let first = ill.first?.trouble else { return nil }
-        let counts = "\(members.count - ill.count) of \(members.count) members serve"
+        let counts = "\(members.count - ill.count) of \(members.count) members are healthy"
         return CoveyError(
             first.code, "\(address): \(counts); \(ill.compactMap(\.trouble?.message).joined(separator: "; "))",
             remedy: first.remedy)

@@ -24,8 +24,8 @@ struct EtcdKeys: Sendable {
         guard data.starts(with: prefix), let text = String(validating: data.dropFirst(prefix.count), as: UTF8.self)
         else {
             throw CoveyError(
-                .corrupt, "etcd has a key below the store's prefix that is none of Covey's",
-                remedy: "give the store a prefix of its own: etcd://HOST:PORT/PREFIX")
+                .corrupt, "etcd has a key under the store's prefix that does not belong to Covey",
+                remedy: "give the store its own prefix: etcd://HOST:PORT/PREFIX")
         }
         return StoreKey(text)
     }
@@ -43,7 +43,7 @@ struct EtcdKeys: Sendable {
         case .delete: .delete(try storeKey(event.kv.key))
         case .UNRECOGNIZED(let number):
             throw CoveyError(
-                .unsupported, "etcd sent a change of kind \(number), which this program does not know",
+                .unsupported, "etcd sent an event of unknown type \(number)",
                 remedy: "install a newer Covey, or an older etcd")
         }
     }
@@ -78,7 +78,7 @@ struct EtcdKeys: Sendable {
     }
 
     private static var wrongAnswer: CoveyError {
-        CoveyError(.outcomeUnknown, "etcd's answer to a transaction does not fit it")
+        CoveyError(.outcomeUnknown, "etcd's response does not match the transaction")
     }
 
     private func compare(_ wanted: Compare) -> Etcdserverpb_Compare {

@@ -22,7 +22,7 @@ extension EtcdPool {
         let deadline = clock.elapsed() + times.call
         let floor = newest
         var last = CoveyError(
-            .unavailable, "no member of \(address) answered in time", remedy: "see that etcd runs there")
+            .unavailable, "no member of \(address) responded in time", remedy: "check that etcd is running there")
         while true {
             try Task.checkCancellation()
             let index = try await choose()
@@ -41,7 +41,7 @@ extension EtcdPool {
                 guard isOurs(method.header(response)), !isRead || revision >= floor else {
                     throw EtcdFailure(
                         place: connection.place, status: kind == .write ? .unknown : .failedPrecondition,
-                        text: "it answered revision \(revision), and \(floor) was there before", sent: true)
+                        text: "it returned stale revision \(revision) after \(floor)", sent: true)
                 }
                 worked(index)
                 return response
@@ -84,7 +84,7 @@ extension EtcdPool {
                 guard await self.isLed(index, after: term) else { return nil }
                 return .failure(
                     EtcdFailure(
-                        place: connection.place, status: .unknown, text: "another leader came since", sent: true))
+                        place: connection.place, status: .unknown, text: "the leader changed", sent: true))
             }
             while let ended = await group.next() {
                 guard let ended else { continue }
@@ -136,7 +136,8 @@ extension EtcdPool {
         }
         if status.isLearner {
             throw EtcdFailure(
-                place: connection.place, status: .failedPrecondition, text: "it is a learner, which answers nothing",
+                place: connection.place, status: .failedPrecondition,
+                text: "it is a learner and does not serve requests",
                 sent: false)
         }
         learn(index, version: status.version)

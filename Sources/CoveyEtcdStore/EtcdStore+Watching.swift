@@ -37,7 +37,7 @@ extension EtcdStore {
             try pool.connection(.watches, index), create: create, times: pool.times, clock: pool.clock,
             closing: closing)
         do {
-            return try await withDeadline(pool.times.read, "asking etcd for its compaction") {
+            return try await withDeadline(pool.times.read, "querying etcd's compacted revision") {
                 while let response = try await session.next() {
                     if response.compactRevision > 0 { return Revision(response.compactRevision) }
                     if response.canceled { return nil }
@@ -105,7 +105,7 @@ actor EtcdWatch {
         }
         if response.compactRevision > 0 { return Revision(response.compactRevision) }
         if response.canceled {
-            throw CoveyError(.unavailable, "etcd ended the watch: \(response.cancelReason)")
+            throw CoveyError(.unavailable, "etcd cancelled the watch: \(response.cancelReason)")
         }
         if response.created {
             if let session { store.pool.worked(session.index) }

@@ -59,8 +59,8 @@ package final class EtcdStore: Store {
                 if result.succeeded { return }
                 if case .got(.some)? = result.results.first { return }
                 throw CoveyError(
-                    .corrupt, "\(pool.address) has keys but no \(StoreKey.incarnation): they are not a store's",
-                    remedy: "give the store a prefix of its own: etcd://HOST:PORT/PREFIX")
+                    .corrupt, "\(pool.address) has keys but no \(StoreKey.incarnation): it is not a Covey store",
+                    remedy: "give the store its own prefix: etcd://HOST:PORT/PREFIX")
             } catch let error as CoveyError where error.code == .outcomeUnknown && unknown < 5 {
                 // The next round reads what became of it.
                 unknown += 1
@@ -123,7 +123,7 @@ package final class EtcdStore: Store {
     private func explain(_ error: OutOfRangeError, _ revision: Revision) async throws -> any Error {
         let newest = try await currentRevision()
         if revision > newest {
-            return CoveyError(.invalid, "revision \(revision) is not there yet, the newest is \(newest)")
+            return CoveyError(.invalid, "revision \(revision) does not exist yet; the latest is \(newest)")
         }
         return CompactedError(revision: try await compactedRevision() ?? revision.next)
     }

@@ -49,8 +49,8 @@ package enum EtcdTransport {
                 config: config)
         } catch {
             throw CoveyError(
-                .invalid, "no connection to the etcd at \(endpoint) can be made",
-                remedy: "see that the files of ca, cert and key are there, are PEM, and belong together", cause: error)
+                .invalid, "cannot connect to the etcd at \(endpoint)",
+                remedy: "check that the ca, cert and key files exist, are PEM, and match", cause: error)
         }
     }
 

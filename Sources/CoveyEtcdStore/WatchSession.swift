@@ -61,7 +61,7 @@ final class WatchSession: Sendable {
                             case .giveUp:
                                 silent()
                                 throw CoveyError(
-                                    .unavailable, "\(connection.place) says nothing on a watch any more")
+                                    .unavailable, "the watch on \(connection.place) stopped responding")
                             }
                         }
                     }

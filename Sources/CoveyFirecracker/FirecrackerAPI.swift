@@ -21,7 +21,7 @@ struct FirecrackerAPI: Sendable {
         if status == 204 || bytes.isEmpty && status < 300 { return .null }
         let answer: JSONValue
         do { answer = try JSONDecoder().decode(JSONValue.self, from: Data(bytes)) } catch {
-            throw CoveyError(.corrupt, "Firecracker answered \(request.method) \(request.path) with what is no JSON")
+            throw CoveyError(.corrupt, "Firecracker responded to \(request.method) \(request.path) with invalid JSON")
         }
         guard status < 300 else {
             let reason = answer["fault_message"]?.text.map(Self.oneLine) ?? "status \(status), without a reason"
@@ -34,7 +34,7 @@ struct FirecrackerAPI: Sendable {
     func state(within limit: Duration = .seconds(10)) async throws -> FirecrackerState {
         let answer = try await send(.describe, within: limit)
         guard let state = answer["state"]?.text.flatMap(FirecrackerState.init(rawValue:)) else {
-            throw CoveyError(.corrupt, "Firecracker does not say how its machine stands")
+            throw CoveyError(.corrupt, "Firecracker did not report a valid VM state")
         }
         return state
     }

@@ -7,7 +7,7 @@ extension FirecrackerDriver {
         guard let binary = FirecrackerBinary.find(binary) else {
             throw CoveyError(
                 .unsupported, "\(self.binary ?? FirecrackerBinary.name) is not installed",
-                remedy: "put firecracker \(FirecrackerVersion.oldest) or later into PATH, or use --driver qemu")
+                remedy: "install firecracker \(FirecrackerVersion.oldest) or later in PATH, or use --driver qemu")
         }
         try Self.check(plan)
         let undo = UndoList()
@@ -17,7 +17,7 @@ extension FirecrackerDriver {
             // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
             let failures = await Task { await undo.run() }.value
             var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "not undone: \($0)" }
+            error.causes += failures.map { "rollback failed: \($0)" }
             throw error
         }
     }
@@ -30,35 +30,36 @@ extension FirecrackerDriver {
     static func check(_ plan: LaunchPlan) throws(CoveyError) {
         guard plan.accelerator == .kvm else {
             throw CoveyError(
-                .unsupported, "Firecracker has no emulation", remedy: "use --accel kvm or auto, or --driver qemu")
+                .unsupported, "Firecracker does not support emulation",
+                remedy: "use --accel kvm or auto, or --driver qemu")
         }
         guard (1...32).contains(plan.cpus) else {
             throw CoveyError(
-                .invalid, "Firecracker gives a machine 1 to 32 CPUs, and \(plan.name) wants \(plan.cpus)",
-                remedy: "ask for fewer, or use --driver qemu")
+                .invalid, "Firecracker supports 1 to 32 CPUs, but \(plan.name) requests \(plan.cpus)",
+                remedy: "use fewer CPUs, or use --driver qemu")
         }
         guard plan.memory >= .mebibytes(32), plan.memory.bytes % (1 << 20) == 0 else {
             throw CoveyError(
-                .invalid, "\(plan.memory) of memory cannot be had", remedy: "ask for whole MiB, at least 32M")
+                .invalid, "\(plan.memory) of memory is not supported", remedy: "use whole MiB, at least 32M")
         }
-        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM never runs as root") }
+        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM must not run as root") }
         guard plan.shares.isEmpty else {
             throw CoveyError(
-                .unsupported, "Firecracker shows a machine no folders of the host", remedy: "use --driver qemu")
+                .unsupported, "Firecracker does not support shared directories", remedy: "use --driver qemu")
         }
         guard plan.slots == 0, plan.disks.allSatisfy({ $0.slot == nil }) else {
             throw CoveyError(
-                .unsupported, "disks are not plugged into a machine that Firecracker runs",
-                remedy: "stop the machine first, or use --driver qemu")
+                .unsupported, "the Firecracker driver does not support disk hot-plug",
+                remedy: "stop the VM first, or use --driver qemu")
         }
         guard plan.state?.memory == nil else {
             throw CoveyError(
-                .unsupported, "machines of Firecracker share no memory", remedy: "use --driver qemu")
+                .unsupported, "Firecracker VMs cannot share memory", remedy: "use --driver qemu")
         }
         let devices = FirecrackerRequest.neededDevices(plan)
         guard devices <= mostDevices else {
             throw CoveyError(
-                .invalid, "machine \(plan.name) has \(devices) devices, and Firecracker takes \(mostDevices)",
+                .invalid, "vm \(plan.name) has \(devices) devices, but Firecracker supports \(mostDevices)",
                 remedy: "give it fewer volumes or networks")
         }
         for disk in plan.disks { try check(disk) }
@@ -66,7 +67,7 @@ extension FirecrackerDriver {
             guard (68...65_535).contains(interface.mtu), interface.mac.isUnicast else {
                 throw CoveyError(
                     .invalid,
-                    "no interface can have the address \(interface.mac) with packets of \(interface.mtu) bytes")
+                    "invalid network interface: MAC address \(interface.mac), MTU \(interface.mtu)")
             }
         }
         let socket = "\(plan.firecrackerFolder)/\(FirecrackerPlaces.guestSocket)"
@@ -80,14 +81,14 @@ extension FirecrackerDriver {
     private static func check(_ disk: DiskPlan) throws(CoveyError) {
         guard disk.format == .raw, disk.backing == nil, disk.between.isEmpty else {
             throw CoveyError(
-                .unsupported, "the disk \(disk.path) is a qcow2 overlay, and Firecracker reads raw files alone",
-                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw disk "
-                    + "whatever disk.strategy says")
+                .unsupported, "the disk \(disk.path) is a qcow2 overlay, but Firecracker supports only raw disks",
+                remedy: "this disk was created for QEMU: use --driver qemu, or create a new VM, which gets a raw "
+                    + "disk regardless of disk.strategy")
         }
         // The agent is told the disks' names, in order, separated by commas.
         guard !disk.serial.isEmpty, disk.serial.utf8.count <= 20,
             disk.serial.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) })
-        else { throw CoveyError(.invalid, "the disk name \(disk.serial) is none") }
+        else { throw CoveyError(.invalid, "the disk name \(disk.serial) is invalid") }
     }
 
     private func start(_ plan: LaunchPlan, _ binary: String, _ undo: UndoList) async throws -> FirecrackerMachine {
@@ -112,7 +113,7 @@ extension FirecrackerDriver {
                 do {
                     try await api.send(.load(plan, places), within: deadlines.load(plan.memory))
                 } catch let error as CoveyError where error.code == .failure {
-                    throw CoveyError(.corrupt, "Firecracker cannot go on with the memory that was kept", cause: error)
+                    throw CoveyError(.corrupt, "Firecracker cannot restore the saved memory", cause: error)
                 }
             }
             undo.clear()
@@ -173,7 +174,7 @@ extension FirecrackerDriver {
 
     /// Waits until Firecracker answers. Returns its version.
     private func ready(_ api: FirecrackerAPI, _ watch: ExitWatch) async throws -> String {
-        try await withDeadline(deadlines.ready, "Firecracker answering on its socket") { [deadlines] in
+        try await withDeadline(deadlines.ready, "connecting to Firecracker's API socket") { [deadlines] in
             while true {
                 do {
                     return try await api.version(within: deadlines.request)
@@ -192,11 +193,11 @@ extension FirecrackerDriver {
         if let end {
             let how =
                 switch end.status {
-                case .exited(let status): "ended with status \(status)"
-                case .signalled(let signal): "was ended by signal \(signal)"
-                case nil: "ended"
+                case .exited(let status): "exited with status \(status)"
+                case .signalled(let signal): "was killed by signal \(signal)"
+                case nil: "exited"
                 }
-            error = CoveyError(.failure, "Firecracker \(how) before it answered", cause: error)
+            error = CoveyError(.failure, "Firecracker \(how) before it responded", cause: error)
         }
         let text: [UInt8]
         do {

@@ -66,7 +66,7 @@ package struct FirecrackerDriver: VMMDriver {
 
     /// The supervisor's word on a process; nil where it knows none of that name.
     func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "the guard's list of processes") { [supervisor] in
+        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
             try await supervisor.processes().first { $0.name == name }
         }
     }
@@ -78,7 +78,7 @@ extension FirecrackerDriver: RecollectingVMMDriver {
         switch found?.identity == handle.process ? found?.end : .unknown {
         case .known(let exit): return VMMEvent.last(exit)
         case .unknown: return VMMEvent.last(nil)
-        case nil: throw CoveyError(.conflict, "\(handle.processName) runs")
+        case nil: throw CoveyError(.conflict, "\(handle.processName) is still running")
         }
     }
 }

@@ -60,12 +60,13 @@ package struct FirecrackerFacts: Hashable, Sendable {
         switch wanted {
         case .tcg:
             throw CoveyError(
-                .unsupported, "Firecracker has no emulation", remedy: "use --accel kvm or auto, or --driver qemu")
+                .unsupported, "Firecracker does not support emulation",
+                remedy: "use --accel kvm or auto, or --driver qemu")
         case .kvm, .auto: break
         }
         guard let obstacle else { return .kvm }
         throw CoveyError(
-            .unsupported, "Firecracker cannot run machines here: \(obstacle.reason)",
+            .unsupported, "Firecracker cannot run VMs here: \(obstacle.reason)",
             remedy: "\(obstacle.remedy); or use --driver qemu")
     }
 
@@ -77,26 +78,26 @@ package struct FirecrackerFacts: Hashable, Sendable {
     private var obstacle: Obstacle? {
         guard machine == Architecture.amd64.rawValue else {
             return Obstacle(
-                reason: "this host is \(machine); machines are \(Architecture.amd64.rawValue)",
+                reason: "this host is \(machine); VMs require \(Architecture.amd64.rawValue)",
                 remedy: "use an \(Architecture.amd64.rawValue) host")
         }
-        let install = "put firecracker \(FirecrackerVersion.oldest) or later of its releases into PATH"
+        let install = "install firecracker \(FirecrackerVersion.oldest) or later in PATH"
         switch program {
         case .missing: return Obstacle(reason: "firecracker is not installed", remedy: install)
-        case .broken(let why): return Obstacle(reason: "firecracker does not answer: \(why)", remedy: install)
+        case .broken(let why): return Obstacle(reason: "firecracker does not respond: \(why)", remedy: install)
         case .answers(let text):
             guard let version = FirecrackerVersion(text), version >= .oldest else {
                 return Obstacle(
                     reason:
-                        "firecracker \(text) is too old: before \(FirecrackerVersion.oldest) a machine that goes on "
-                        + "loses its channel, and snapshots have another format", remedy: install)
+                        "firecracker \(text) is too old: versions before \(FirecrackerVersion.oldest) lose "
+                        + "vsock after a resume and use another snapshot format", remedy: install)
             }
         }
         return device
     }
 
     private var device: Obstacle? {
-        let firmware = "turn on virtualisation in the firmware, or nested virtualisation where this host is a machine"
+        let firmware = "enable virtualisation in the firmware, or nested virtualisation if this host is a VM"
         switch kvm {
         case .absent:
             return Obstacle(
@@ -105,16 +106,16 @@ package struct FirecrackerFacts: Hashable, Sendable {
                     ? "load the module: modprobe kvm_intel or modprobe kvm_amd" : firmware)
         case .forbidden:
             return Obstacle(
-                reason: "/dev/kvm may not be opened by the daemon",
-                remedy: "run the daemon as root, and allow the device where it runs in a container")
+                reason: "the daemon has no permission to open /dev/kvm",
+                remedy: "run the daemon as root; in a container, also allow the device")
         case .failing(let why):
-            return Obstacle(reason: "/dev/kvm makes no machine: \(why)", remedy: "look at dmesg for kvm")
+            return Obstacle(reason: "/dev/kvm cannot create a VM: \(why)", remedy: "check dmesg for kvm errors")
         case .rootOnly:
             return Obstacle(
-                reason: "/dev/kvm may be opened by root alone, and machines do not run as root",
-                remedy: "give it to a group: chgrp kvm /dev/kvm && chmod 0660 /dev/kvm")
+                reason: "only root can open /dev/kvm, and VMs do not run as root",
+                remedy: "grant a group access: chgrp kvm /dev/kvm && chmod 0660 /dev/kvm")
         case .usable where !hasVirtualisationFlag:
-            return Obstacle(reason: "the CPU shows neither vmx nor svm, so a guest would not boot", remedy: firmware)
+            return Obstacle(reason: "the CPU has neither vmx nor svm, so a guest would not boot", remedy: firmware)
         case .usable: return nil
         }
     }

@@ -26,7 +26,8 @@ package struct FirecrackerFactsReader: Sendable {
         var facts: FirecrackerFacts
         do { facts = try await pool.run { Self.host() } } catch {
             facts = FirecrackerFacts(
-                machine: "unknown", hasVirtualisationFlag: false, kvm: .failing("no thread"), program: .missing)
+                machine: "unknown", hasVirtualisationFlag: false, kvm: .failing("cannot start a thread"),
+                program: .missing)
         }
         facts.program = await ask()
         return facts
@@ -48,7 +49,7 @@ package struct FirecrackerFactsReader: Sendable {
     static func program(_ text: String) -> FirecrackerFacts.Program {
         guard let version = FirecrackerVersion(text) else {
             let line = text.split(separator: "\n").first.map { ": \($0.prefix(120))" } ?? ""
-            return .broken("it does not say its version\(line)")
+            return .broken("it does not report its version\(line)")
         }
         return .answers(version: version.description)
     }
@@ -93,7 +94,7 @@ package struct FirecrackerFactsReader: Sendable {
         let name = "probe-firecracker-\(String(UInt64.random(in: .min ... .max), radix: 16))"
         var answer: FirecrackerFacts.Program
         do {
-            let text = try await withDeadline(.seconds(20), "asking firecracker") { try await self.said(path, name) }
+            let text = try await withDeadline(.seconds(20), "querying firecracker") { try await self.said(path, name) }
             answer = Self.program(text)
         } catch { answer = .broken(CoveyError.wrapping(error).message) }
         // The answer is what counts; a process that could not be ended shows in the supervisor's list.
@@ -130,7 +131,7 @@ package struct FirecrackerFactsReader: Sendable {
     }
 
     private func end(_ name: String) async throws {
-        try await withDeadline(.seconds(10), "the end of \(name)") { [supervisor] in
+        try await withDeadline(.seconds(10), "waiting for \(name) to exit") { [supervisor] in
             do {
                 try await supervisor.kill(name)
                 _ = try await supervisor.waitForExit(name)

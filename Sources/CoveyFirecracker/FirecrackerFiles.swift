@@ -21,7 +21,7 @@ struct FirecrackerFiles: Sendable {
         } catch {
             guard error.isErrno(EEXIST) else { throw error.coveyError }
             throw CoveyError(
-                .conflict, "\(folder) exists: this run was started before", remedy: "destroy that run first")
+                .conflict, "\(folder) exists: this run was already started", remedy: "destroy that run first")
         }
         undo.add { try removeTree(folder) }
         try check("chown", folder) { chown(folder, plan.user, plan.user) }
@@ -48,7 +48,7 @@ struct FirecrackerFiles: Sendable {
             descriptors.append(PassedDescriptor(file, as: places.disk(index)))
         }
         if let state = plan.state {
-            let saved = SharedDescriptor(try Self.open(state.path, "memory of the machine", .readOnly))
+            let saved = SharedDescriptor(try Self.open(state.path, "saved memory of the VM", .readOnly))
             try Self.allowReading(plan.user, saved, state.path, undo)
             try SavedRun(reading: saved, state.path).writeState(
                 of: saved, to: "\(folder)/\(FirecrackerPlaces.stateFile)", for: plan.user)
@@ -58,7 +58,7 @@ struct FirecrackerFiles: Sendable {
             let head = try readSome(kernel.raw, limit: 64) ?? []
             guard head.starts(with: [0x7F, 0x45, 0x4C, 0x46]) else {
                 throw CoveyError(
-                    .corrupt, "the kernel \(plan.kernel) cannot be booted: it is no ELF file",
+                    .corrupt, "the kernel \(plan.kernel) cannot be booted: it is not an ELF file",
                     remedy: "import the kernel again")
             }
             pass(kernel, places.kernel)
@@ -80,7 +80,7 @@ struct FirecrackerFiles: Sendable {
         let file = try open(path, what, .readOnly)
         guard isReadable(try status(file.raw, path), by: user) else {
             throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the machine's user \(user)",
+                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
                 remedy: "chmod 0644 \(path)")
         }
         return file

@@ -73,7 +73,7 @@ package final class FirecrackerMachine: SavingVMM {
     /// machines' file system, into one that is copied. What is left there is removed by the next save and with the run.
     package func save(to file: SharedDescriptor, within limit: Duration) async throws {
         guard !isToStart.withLock({ $0 }) else {
-            throw CoveyError(.conflict, "the machine has not begun, so that there is nothing to save")
+            throw CoveyError(.conflict, "the VM has not started, so there is nothing to save")
         }
         try await pause()
         let folder = SaveFolder(handle)
@@ -84,7 +84,7 @@ package final class FirecrackerMachine: SavingVMM {
             let isFull = try await pool.run { try folder.isFull() }
             try await pool.run { try folder.clear() }
             throw CoveyError(
-                isFull ? .exhausted : .unsupported, "the machine's state cannot be written", cause: error)
+                isFull ? .exhausted : .unsupported, "the VM's state cannot be written", cause: error)
         } catch {
             try await pool.run { try folder.clear() }
             throw error
@@ -104,7 +104,7 @@ extension FirecrackerMachine: DiskChangingVMM {
             try check("fstat", path) { fstat(file.raw, &information) }
             guard information.st_mode & S_IFMT == S_IFREG else { return }
             guard Int64(information.st_size) <= size.bytes else {
-                throw CoveyError(.failure, "disk \(disk) is larger than \(size) already")
+                throw CoveyError(.failure, "disk \(disk) is already larger than \(size)")
             }
             try check("ftruncate", "disk \(disk)") { ftruncate(file.raw, Int(size.bytes)) }
         }

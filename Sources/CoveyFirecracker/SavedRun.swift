@@ -28,8 +28,8 @@ struct SavedRun: Hashable, Sendable {
     /// What the last bytes of a file of a size say. Errors: ``ErrorCode/corrupt``.
     init(trailer: [UInt8], of size: Int64, _ path: String) throws(CoveyError) {
         let damaged = CoveyError(
-            .corrupt, "\(path) is no machine that Firecracker saved, or is cut off",
-            remedy: "start the machine with --cold: it boots")
+            .corrupt, "\(path) is truncated or is not a saved Firecracker VM",
+            remedy: "boot the VM from its disk with --cold")
         guard trailer.count == Self.trailer, Array(trailer.prefix(16)) == Self.mark else { throw damaged }
         memory = Self.number(trailer[16..<24])
         state = Self.number(trailer[24..<32])
@@ -59,13 +59,14 @@ struct SavedRun: Hashable, Sendable {
     /// Puts the devices of a saved machine behind its memory. Blocks; nothing of the file but its memory is kept.
     static func append(state path: String, to file: SharedDescriptor) throws -> SavedRun {
         var information = stat()
-        try check("fstat", "memory of the machine") { fstat(file.raw, &information) }
+        try check("fstat", "saved memory of the VM") { fstat(file.raw, &information) }
         let memory = Int64(information.st_size)
         let source = try openFile(path, [.readOnly, .noFollow, .nonBlocking])
         try check("fstat", path) { fstat(source.raw, &information) }
         let run = SavedRun(memory: memory, state: Int64(information.st_size))
         guard memory > 0, run.state > 0, run.state <= largestState else {
-            throw CoveyError(.failure, "Firecracker saved \(memory) bytes of memory and \(run.state) of devices")
+            throw CoveyError(
+                .failure, "Firecracker saved \(memory) bytes of memory and \(run.state) bytes of device state")
         }
         try copy(source.raw, from: 0, to: file.raw, at: memory, count: run.state, path)
         try write(run.trailer, to: file.raw, at: memory + run.state, path)
@@ -81,7 +82,7 @@ struct SavedRun: Hashable, Sendable {
         while done < count {
             let wanted = Int(min(Int64(buffer.count), count - done))
             let got = try check("pread", path) { pread(source, &buffer, wanted, Int(offset + done)) }
-            guard got > 0 else { throw CoveyError(.corrupt, "\(path) is shorter than it was") }
+            guard got > 0 else { throw CoveyError(.corrupt, "\(path) is truncated") }
             try write(buffer[..<got], to: target, at: place + done, path)
             done += Int64(got)
         }

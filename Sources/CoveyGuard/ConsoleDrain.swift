@@ -149,7 +149,7 @@ private final class DrainWorker {
             try loop.add(source.descriptor.raw, .readable) { [unowned self, unowned source] _ in
                 move(source, most: Self.chunk)
             }
-        } catch { note("\(source.outlet.fifo) is not drained: \(error)") }
+        } catch { note("cannot drain \(source.outlet.fifo): \(error)") }
     }
 
     /// Moves bytes until the pipe is empty or `most` were read.

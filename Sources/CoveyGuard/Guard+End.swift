@@ -93,7 +93,7 @@ extension Guard {
                 return reply(.done)
             }
             if isLate {
-                throw CoveyError(.deadline, "the control group of process \(name) did not become empty")
+                throw CoveyError(.deadline, "the cgroup of process \(name) did not become empty")
             }
         } catch { return reply(.failure(.wrapping(error))) }
         loop.after(.milliseconds(5)) { [unowned self] in remove(name, until: deadline, reply) }
@@ -111,8 +111,8 @@ extension Guard {
             if live[name] == nil, try groups.members(name).isEmpty { return done(nil) }
             guard ContinuousClock.now < deadline else {
                 throw CoveyError(
-                    .deadline, "process \(name) did not end after SIGKILL",
-                    remedy: "it waits for a device or a file system that does not answer; try again when it does")
+                    .deadline, "process \(name) did not exit after SIGKILL",
+                    remedy: "it is blocked on an unresponsive device or file system; try again when that recovers")
             }
         } catch { return done(.wrapping(error)) }
         loop.after(delay) { [unowned self] in

@@ -17,12 +17,12 @@ extension Guard {
     /// socket, lock and pipes stay open. Answers only where that fails.
     func replace(by path: String, _ reply: @escaping Reply) {
         do {
-            guard replacing == nil else { throw CoveyError(.conflict, "the guard is being replaced already") }
+            guard replacing == nil else { throw CoveyError(.conflict, "the guard is already being replaced") }
             try checkProgram(path)
         } catch { return reply(.failure(.wrapping(error))) }
         for connection in connections.values { connection.pause(true) }
         let timer = loop.after(Self.pausePatience) { [unowned self] in
-            giveUp(CoveyError(.unavailable, "a log's disk does not answer, so the guard was not replaced"))
+            giveUp(CoveyError(.unavailable, "a log's disk does not respond, so the guard was not replaced"))
         }
         replacing = Replacement(path: path, reply: reply, timer: timer)
         drain.pause()
@@ -54,16 +54,17 @@ extension Guard {
     }
 
     private func checkProgram(_ path: String) throws {
-        guard path.hasPrefix("/") else { throw CoveyError(.invalid, "program \(path) is not absolute") }
+        guard path.hasPrefix("/") else { throw CoveyError(.invalid, "executable path \(path) is not absolute") }
         var information = stat()
         try check("stat", path) { stat(path, &information) }
         guard information.st_mode & S_IFMT == S_IFREG, information.st_mode & 0o111 != 0 else {
-            throw CoveyError(.invalid, "\(path) is no program")
+            throw CoveyError(.invalid, "\(path) is not an executable")
         }
         let isOurs = information.st_uid == 0 || information.st_uid == geteuid()
         guard isOurs, information.st_mode & 0o022 == 0 else {
             throw CoveyError(
-                .denied, "program \(path) can be changed by others", remedy: "give it to root, mode 0755")
+                .denied, "executable \(path) is writable by other users",
+                remedy: "chown it to root and chmod it to 0755")
         }
     }
 }

@@ -10,7 +10,8 @@ extension Guard {
     func start(_ spawn: GuardSpawn, _ descriptors: ReceivedDescriptors) throws -> GuardedProcess {
         try spawn.check()
         guard spawn.descriptorNumbers.count == descriptors.raw.count else {
-            throw CoveyError(.invalid, "\(descriptors.raw.count) descriptors came for \(spawn.descriptorNumbers.count)")
+            throw CoveyError(
+                .invalid, "received \(descriptors.raw.count) descriptors, expected \(spawn.descriptorNumbers.count)")
         }
         var outlets: [(outlet: Outlet, number: Int32)] = []
         if let console = spawn.console {
@@ -94,40 +95,41 @@ extension Guard {
         switch (error.call, error.errno) {
         case ("execve", ENOENT):
             return CoveyError(
-                .notFound, "program \(program) does not exist, or its loader does not", remedy: "install it",
+                .notFound, "executable \(program) or its loader does not exist", remedy: "install it",
                 resource: ResourceReference("program", program))
         case ("execve", ENOEXEC):
-            return CoveyError(.invalid, "\(program) is no program of this architecture", cause: error)
+            return CoveyError(.invalid, "\(program) is not an executable for this architecture", cause: error)
         case (SpawnPlan.openingFolder, let errno):
             let folder = spawn.serving?.path ?? ""
             let reference = ResourceReference("folder", folder)
             return switch errno {
             case ENOENT:
                 CoveyError(
-                    .notFound, "the folder \(folder) does not exist", remedy: "make it, or share another",
+                    .notFound, "the directory \(folder) does not exist",
+                    remedy: "create it, or share another directory",
                     resource: reference)
             case ENOTDIR:
                 CoveyError(
-                    .invalid, "\(folder) is no folder", remedy: "share the folder that the file lies in",
+                    .invalid, "\(folder) is not a directory", remedy: "share the directory that contains the file",
                     resource: reference)
             case EACCES:
                 CoveyError(
-                    .denied, "user \(spawn.user) may not read the folder \(folder)",
-                    remedy: "a folder is shared with the rights of its user: share one that the user can list",
+                    .denied, "user \(spawn.user) may not read the directory \(folder)",
+                    remedy: "a share uses its user's permissions: share a directory that the user can list",
                     resource: reference)
             case ETIMEDOUT:
                 // Nothing that is tried again at once: each try keeps the guard from all else.
                 CoveyError(
-                    .deadline, "the file system of the folder \(folder) does not answer",
-                    remedy: "bring its server back, or unmount it; or share another folder", resource: reference)
-            case _: error.coveyError.with(context: "the folder \(folder) cannot be shared")
+                    .deadline, "the file system of the directory \(folder) does not respond",
+                    remedy: "restore its server, unmount it, or share another directory", resource: reference)
+            case _: error.coveyError.with(context: "the directory \(folder) cannot be shared")
             }
         case (SpawnPlan.makingNamespace, _):
             return CoveyError(
-                .unsupported, "this host makes no user namespace, so no folder can be shared",
-                remedy: "look at sysctl user.max_user_namespaces", cause: error)
+                .unsupported, "this host cannot create a user namespace, so directories cannot be shared",
+                remedy: "check sysctl user.max_user_namespaces", cause: error)
         case ("setns", _), (SpawnPlan.mountingFolder, _):
-            return error.coveyError.with(context: "the folder \(spawn.serving?.path ?? "") cannot be shared here")
+            return error.coveyError.with(context: "the directory \(spawn.serving?.path ?? "") cannot be shared here")
         case ("chdir", ENOENT), ("chdir", ENOTDIR):
             return CoveyError(.invalid, "process \(spawn.name) cannot start in \(spawn.workingDirectory)", cause: error)
         case (_, _): return error.coveyError.with(context: "process \(spawn.name) cannot be started")
@@ -176,7 +178,7 @@ extension Guard {
             try loop.add(process.descriptor.raw, .readable) { [unowned self] _ in processMayHaveEnded(name) }
         } catch {
             // The kernel is out of memory: looking again is all that is left.
-            note("process \(name) is not watched: \(error)")
+            note("cannot watch process \(name): \(error)")
             loop.after(.seconds(1)) { [unowned self] in
                 if live[name] === process { watch(name, process) }
             }

@@ -31,7 +31,7 @@ extension Guard {
         let deadline = ContinuousClock.now + .milliseconds(500)
         while try !tryLock(lock.raw) {
             guard ContinuousClock.now < deadline else {
-                throw CoveyError(.conflict, "a guard of \(options.runFolder) runs already")
+                throw CoveyError(.conflict, "a guard is already running for \(options.runFolder)")
             }
             try pause.turn(limit: .milliseconds(5))
         }
@@ -55,7 +55,8 @@ func checkPrivateFolder(_ path: String) throws {
         information.st_mode & 0o077 == 0
     else {
         throw CoveyError(
-            .denied, "folder \(path) is open to others", remedy: "chown it to the daemon's user and chmod it to 0700")
+            .denied, "directory \(path) is accessible to other users",
+            remedy: "chown it to the daemon's user and chmod it to 0700")
     }
 }
 

@@ -12,7 +12,7 @@ extension Guard {
                 var state = try GuardState(decoding: readAll(memory.raw))
                 state.replacements += 1
                 return state
-            } catch { note("the replaced guard's state is not understood: \(error)") }
+            } catch { note("cannot decode the previous guard's state: \(error)") }
         }
         return try GuardState.load(from: options.statePath, note: note)
     }
@@ -72,7 +72,7 @@ extension Guard {
     /// Takes a process over that only its control group tells of; an empty group is removed.
     private func adopt(_ name: String) throws {
         guard let facts = try oldestMember(name) else {
-            if try !groups.remove(name) { note("control group \(name) cannot be removed") }
+            if try !groups.remove(name) { note("cgroup \(name) cannot be removed") }
             return
         }
         var record = ProcessRecord(name: name, mark: "", bootID: bootID)
@@ -80,7 +80,7 @@ extension Guard {
         record.startTime = facts.startTime
         record.phase = .running
         table.take(record)
-        note("process \(name) (\(facts.pid)) was found by its control group")
+        note("process \(name) (\(facts.pid)) was found by its cgroup")
         follow(record)
     }
 

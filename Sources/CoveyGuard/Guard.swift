@@ -90,7 +90,7 @@ package final class Guard {
 
     /// Writes the state file where nothing can be refused any more; the control groups know what it would lack.
     func saveOrNote() {
-        do throws(SystemError) { try save() } catch { note("state not written: \(error)") }
+        do throws(SystemError) { try save() } catch { note("cannot write state: \(error)") }
     }
 
     private func signalsArrived() {
@@ -98,7 +98,7 @@ package final class Guard {
             while let signal = try signals.next() {
                 if signal == SIGHUP {
                     replace(by: ownPath) { response in
-                        if case .failure(let error) = response { note("not replaced: \(error)") }
+                        if case .failure(let error) = response { note("replacement failed: \(error)") }
                     }
                 } else {
                     try end()
@@ -199,10 +199,10 @@ package final class Guard {
         guard table.records.isEmpty else {
             throw CoveyError(
                 .conflict, "the guard still has \(table.records.count) processes",
-                remedy: "stop the machines first; the guard must outlive them")
+                remedy: "stop the VMs first; the guard must outlive them")
         }
         guard try groups.removeAll() else {
-            throw CoveyError(.conflict, "control groups of this instance are in use")
+            throw CoveyError(.conflict, "cgroups of this instance are in use")
         }
         try removeFile(options.socketPath)
         try removeFile(options.statePath)

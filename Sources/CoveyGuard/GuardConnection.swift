@@ -78,11 +78,11 @@ final class GuardConnection {
                     onRequest?(id, request, descriptors)
                 } else {
                     let error = CoveyError(
-                        .unsupported, "this guard does not know request \(kind)", remedy: "replace the guard")
+                        .unsupported, "this guard does not support request \(kind)", remedy: "replace the guard")
                     send(GuardResponse.failure(error).encoded(id: id))
                 }
             } catch {
-                note("connection ended: \(error)")
+                note("connection closed: \(error)")
                 return end()
             }
         }

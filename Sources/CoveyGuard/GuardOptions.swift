@@ -81,7 +81,7 @@ package struct GuardOptions: Hashable, Sendable {
             }
         }
         guard let folder, folder.hasPrefix("/") else {
-            throw CoveyError(.invalid, "--root-run needs an absolute folder")
+            throw CoveyError(.invalid, "--root-run needs an absolute path")
         }
         guard let instance else { throw CoveyError(.invalid, "--instance is missing") }
         runFolder = folder

@@ -88,7 +88,7 @@ package struct GuardState: Hashable, Sendable {
             while fileExists("\(path).damaged-\(number)") { number += 1 }
             let aside = "\(path).damaged-\(number)"
             try check("rename", path) { rename(path, aside) }
-            note("\(error); set aside as \(aside), going on from the control groups")
+            note("\(error); quarantined as \(aside), recovering from the cgroups")
             return nil
         }
     }

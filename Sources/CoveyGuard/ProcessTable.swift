@@ -104,8 +104,8 @@ package struct ProcessTable: Hashable, Sendable {
                 return .repeated(old.process)
             }
             throw CoveyError(
-                .conflict, "process \(record.name) exists already",
-                remedy: "forget it first, or use another name", resource: ResourceReference("process", record.name))
+                .conflict, "process \(record.name) already exists",
+                remedy: "unregister it first, or use another name", resource: ResourceReference("process", record.name))
         }
         let wanted = Set(record.outlets.map(\.path))
         let taken = records.values.flatMap { $0.hasEnded ? [] : $0.outlets }.map(\.path)
@@ -137,7 +137,7 @@ package struct ProcessTable: Hashable, Sendable {
     package func checkForget(_ name: String) throws(CoveyError) {
         guard let record = records[name], !record.hasEnded else { return }
         throw CoveyError(
-            .conflict, "process \(name) still runs", remedy: "kill it first",
+            .conflict, "process \(name) is still running", remedy: "kill it first",
             resource: ResourceReference("process", name))
     }
 

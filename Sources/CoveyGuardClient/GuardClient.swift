@@ -70,8 +70,8 @@ package actor GuardClient: ProcessSupervisor {
             let after = try await facts()
             guard after.processID == before.processID, after.replacements == before.replacements + 1 else {
                 throw CoveyError(
-                    .failure, "the guard did not survive its replacement by \(path)",
-                    remedy: "exit statuses of machines that end now are unknown; the machines go on")
+                    .failure, "the guard exited while being replaced by \(path)",
+                    remedy: "VMs keep running, but their exit statuses will be unknown")
             }
             return after
         }
@@ -81,7 +81,7 @@ package actor GuardClient: ProcessSupervisor {
     package func shutdownGuard() async throws {
         let link = try await connected()
         do {
-            let response = try await withDeadline(patience, "ending the guard") { try await link.call(.shutdown) }
+            let response = try await withDeadline(patience, "stopping the guard") { try await link.call(.shutdown) }
             if case .failure(let error) = response { throw error }
         } catch is LinkLost { return }
     }
@@ -137,7 +137,7 @@ package actor GuardClient: ProcessSupervisor {
     // MARK: - Calls
 
     private static var surprise: CoveyError {
-        CoveyError(.internalError, "the guard's answer does not fit the request", remedy: "replace the guard")
+        CoveyError(.internalError, "the guard's response does not match the request", remedy: "replace the guard")
     }
 
     private func call(
@@ -154,13 +154,15 @@ package actor GuardClient: ProcessSupervisor {
                 }
                 let left = max(.milliseconds(1), deadline - .now)
                 let response =
-                    isBounded ? try await withDeadline(left, "the guard's answer", operation: body) : try await body()
+                    isBounded
+                    ? try await withDeadline(left, "waiting for the guard's response", operation: body)
+                    : try await body()
                 if case .failure(let error) = response { throw error }
                 return response
             } catch is LinkLost {
                 if self.link === link { self.link = nil }
                 guard !isBounded || ContinuousClock.now < deadline else {
-                    throw CoveyError(.outcomeUnknown, "the guard went away before it answered")
+                    throw CoveyError(.outcomeUnknown, "the guard disconnected before it responded")
                 }
             }
         }
@@ -188,12 +190,13 @@ package actor GuardClient: ProcessSupervisor {
             } catch let error as SystemError where [ENOENT, ECONNREFUSED, EAGAIN].contains(error.errno) {
                 guard ContinuousClock.now < deadline else {
                     throw CoveyError(
-                        .unavailable, "no guard answers at \(socketPath)", remedy: "start covey-guard", cause: error)
+                        .unavailable, "no guard is listening at \(socketPath)", remedy: "start covey-guard",
+                        cause: error)
                 }
                 if error.errno != EAGAIN { try await revive?() }
             } catch is LinkLost {
                 guard ContinuousClock.now < deadline else {
-                    throw CoveyError(.unavailable, "the guard at \(socketPath) ends every connection")
+                    throw CoveyError(.unavailable, "the guard at \(socketPath) closes every connection")
                 }
             }
             // A guard that replaces itself has no event to wait for; `deadline` ends the tries.
@@ -205,14 +208,14 @@ package actor GuardClient: ProcessSupervisor {
         let fresh = GuardLink(socket, reactor: reactor)
         let serving = Task { await fresh.serve() }
         do {
-            let response = try await withDeadline(patience, "the guard's greeting") {
+            let response = try await withDeadline(patience, "the handshake with the guard") {
                 try await fresh.call(.hello(clientVersion: CoveyVersion.current))
             }
             guard case .hello(let facts) = response else { throw Self.surprise }
             guard facts.instance == instance.description else {
                 throw CoveyError(
-                    .conflict, "the guard at \(socketPath) guards instance \(facts.instance), not \(instance)",
-                    remedy: "give each daemon a --root of its own")
+                    .conflict, "the guard at \(socketPath) belongs to instance \(facts.instance), not \(instance)",
+                    remedy: "give each daemon its own --root")
             }
         } catch {
             fresh.shutdown()

@@ -52,7 +52,7 @@ package struct GuardLauncher: Sendable {
     package func startIfNeeded() async throws {
         if isListening { return }
         let stream = try await start()
-        let said = try await withDeadline(patience, "the start of \(program)") {
+        let said = try await withDeadline(patience, "starting \(program)") {
             var said: [UInt8] = []
             while said.count < 4096 {
                 let bytes = try await stream.read()
@@ -65,7 +65,7 @@ package struct GuardLauncher: Sendable {
         if said.hasSuffix("ready\n") || isListening { return }
         throw CoveyError(
             .unavailable, "the guard did not start: \(said.trimmed)",
-            remedy: "start it by hand to see why: \(command.joined(separator: " "))")
+            remedy: "start it manually to see why: \(command.joined(separator: " "))")
     }
 
     private var command: [String] { [program, "--root-run", runFolder, "--instance", "\(instance)", "--detached"] }
@@ -93,7 +93,7 @@ package struct GuardLauncher: Sendable {
             }
         } catch let error as SystemError where error.isErrno(ENOENT) {
             throw CoveyError(
-                .notFound, "the guard's program \(program) does not exist",
+                .notFound, "the guard executable \(program) does not exist",
                 remedy: "install covey-guard beside covey", resource: ResourceReference("program", program))
         }
     }

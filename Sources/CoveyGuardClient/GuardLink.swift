@@ -73,7 +73,7 @@ final class GuardLink: Sendable {
         let packet = request.encoded(id: id)
         guard packet.count <= GuardProtocol.longestPacket else {
             throw CoveyError(
-                .invalid, "the request has \(packet.count) bytes", remedy: "pass fewer or shorter arguments")
+                .invalid, "the request is too large: \(packet.count) bytes", remedy: "pass fewer or shorter arguments")
         }
         return try await withTaskCancellationHandler {
             do {

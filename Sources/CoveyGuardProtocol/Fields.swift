@@ -50,7 +50,7 @@ package struct FieldReader: Sendable {
         while !rest.isEmpty {
             guard let field = rest.takeInteger(UInt16.self), let length = rest.takeInteger(UInt32.self),
                 length <= rest.count
-            else { throw corrupt("a field is cut off") }
+            else { throw corrupt("a field is truncated") }
             values[field, default: []].append(rest.prefix(Int(length)))
             rest = rest.dropFirst(Int(length))
         }
@@ -98,14 +98,14 @@ package struct FieldReader: Sendable {
     }
 
     private static func text(_ value: ArraySlice<UInt8>) throws(CoveyError) -> String {
-        guard let text = String(validating: value, as: UTF8.self) else { throw corrupt("a text is no UTF-8") }
+        guard let text = String(validating: value, as: UTF8.self) else { throw corrupt("a string is not valid UTF-8") }
         return text
     }
 
     private static func integer<I: FixedWidthInteger>(_ value: ArraySlice<UInt8>) throws(CoveyError) -> I {
         var rest = value
         guard let integer = rest.takeInteger(I.self), rest.isEmpty else {
-            throw corrupt("an integer has another width")
+            throw corrupt("an integer has the wrong width")
         }
         return integer
     }

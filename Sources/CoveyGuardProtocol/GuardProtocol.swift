@@ -28,12 +28,12 @@ package enum GuardProtocol {
     }
 
     static func open(_ bytes: [UInt8]) throws(CoveyError) -> (kind: UInt16, id: UInt64, fields: FieldReader) {
-        guard bytes.starts(with: magic) else { throw corrupt("it does not start with its mark") }
+        guard bytes.starts(with: magic) else { throw corrupt("wrong magic number") }
         var rest = bytes.dropFirst(magic.count)
         guard let version = rest.takeInteger(UInt16.self), let kind = rest.takeInteger(UInt16.self),
             let id = rest.takeInteger(UInt64.self)
-        else { throw corrupt("its head is cut off") }
-        guard version == Self.version else { throw corrupt("version \(version) is not spoken here") }
+        else { throw corrupt("its header is truncated") }
+        guard version == Self.version else { throw corrupt("version \(version) is not supported") }
         return (kind, id, try FieldReader(rest))
     }
 }

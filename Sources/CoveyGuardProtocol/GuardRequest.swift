@@ -126,7 +126,7 @@ extension GuardSpawn {
     fileprivate init(from fields: FieldReader) throws(CoveyError) {
         self.init(
             name: try fields.required(try fields.text(1), "a name"),
-            mark: try fields.required(try fields.text(2), "a mark"), arguments: try fields.texts(3),
+            mark: try fields.required(try fields.text(2), "a request token"), arguments: try fields.texts(3),
             user: try fields.required(try fields.integer(6), "a user"))
         environment = try fields.texts(4)
         workingDirectory = try fields.text(5) ?? "/"
@@ -163,14 +163,14 @@ extension ServedFolder {
 
     fileprivate init(from fields: FieldReader) throws(CoveyError) {
         self.init(
-            path: try fields.required(try fields.text(1), "a folder's path"),
+            path: try fields.required(try fields.text(1), "a directory's path"),
             readOnly: try fields.integer(2, UInt8.self) != 0, users: try Self.ranges(fields, 3),
             groups: try Self.ranges(fields, 4))
     }
 
     private static func ranges(_ fields: FieldReader, _ field: UInt16) throws(CoveyError) -> [IDRange] {
         let numbers: [UInt32] = try fields.integers(field)
-        guard numbers.count % 3 == 0 else { throw corrupt("a range of ids is cut off") }
+        guard numbers.count % 3 == 0 else { throw corrupt("a range of ids is truncated") }
         return stride(from: 0, to: numbers.count, by: 3).map {
             IDRange(inside: numbers[$0], outside: numbers[$0 + 1], count: numbers[$0 + 2])
         }

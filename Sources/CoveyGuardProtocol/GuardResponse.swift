@@ -46,7 +46,7 @@ extension GuardResponse {
     /// Reads a packet. Errors: ``ErrorCode/corrupt`` for anything that is no answer.
     package static func decode(_ bytes: [UInt8]) throws(CoveyError) -> (id: UInt64, response: GuardResponse) {
         let (kind, id, fields) = try GuardProtocol.open(bytes)
-        guard let known = Kind(rawValue: kind) else { throw corrupt("kind \(kind) is no answer") }
+        guard let known = Kind(rawValue: kind) else { throw corrupt("kind \(kind) is not a response") }
         switch known {
         case .hello:
             let facts = GuardFacts(

@@ -70,14 +70,15 @@ package struct GuardSpawn: Hashable, Sendable {
             if condition { throw CoveyError(.invalid, "process \(name) cannot be started: \(what)") }
         }
         let texts = arguments + environment + [workingDirectory, console?.path ?? "", errorLog ?? ""]
-        try refuse(texts.contains { $0.utf8.contains(0) }, "a text holds a zero byte")
+        try refuse(texts.contains { $0.utf8.contains(0) }, "a string contains a NUL byte")
         let paths = [arguments.first ?? "", workingDirectory, console?.path ?? "/", errorLog ?? "/"]
-        try refuse(!paths.allSatisfy { $0.hasPrefix("/") }, "program, folder and logs need absolute paths")
+        try refuse(
+            !paths.allSatisfy { $0.hasPrefix("/") }, "the executable, working directory and logs need absolute paths")
         let numbers = descriptorNumbers + (console.map { [$0.number] } ?? []) + (errorLog == nil ? [] : [2])
         try refuse(Set(numbers).count != numbers.count, "a descriptor number is given twice")
         try refuse(
             !numbers.allSatisfy { (0...GuardProtocol.highestDescriptor).contains($0) },
-            "descriptor numbers go from 0 to \(GuardProtocol.highestDescriptor)")
+            "descriptor numbers must be between 0 and \(GuardProtocol.highestDescriptor)")
         try refuse(descriptorNumbers.count > GuardProtocol.mostDescriptors, "it has too many descriptors")
         try refuse(user == .max, "there is no user \(user)")
         try serving?.check()
@@ -98,6 +99,6 @@ package struct GuardSpawn: Hashable, Sendable {
                 (97...122).contains(byte) || (65...90).contains(byte) || (48...57).contains(byte) || byte == 45
             }
         guard !valid else { return }
-        throw CoveyError(.invalid, "process name \"\(name)\" is not 1 to 100 of letters, digits and -")
+        throw CoveyError(.invalid, "process name \"\(name)\" must be 1 to 100 letters, digits or hyphens")
     }
 }

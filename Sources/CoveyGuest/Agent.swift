@@ -15,7 +15,7 @@ package enum Agent {
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }
         guard getpid() == 1 else {
-            agentLog("this program is a machine's first process and does nothing elsewhere")
+            agentLog("this program must run as the first process of a VM")
             return 2
         }
         covey_ignore_broken_pipes()

@@ -114,11 +114,11 @@ package final class AgentServer {
         case .request(let number, let request): answer(number, request)
         case .input(let channel, let offset, let bytes):
             if let stream = streams[channel] {
-                if !stream.take(at: offset, bytes) { breakSession("more input than was asked for") }
+                if !stream.take(at: offset, bytes) { breakSession("input exceeds the flow control window") }
                 return
             }
             guard let exec = exec(on: channel) else { return }
-            if !exec.input(at: offset, bytes) { breakSession("more input than was asked for") }
+            if !exec.input(at: offset, bytes) { breakSession("input exceeds the flow control window") }
         case .inputEnd(let channel):
             exec(on: channel)?.endInput()
             streams[channel]?.endInput()
@@ -130,14 +130,14 @@ package final class AgentServer {
             exec(on: channel)?.attachment = nil
             channels[channel] = nil
         case .broken(let fault, let farewell):
-            agentLog("the host broke the protocol: \(fault)")
+            agentLog("the host violated the protocol: \(fault)")
             send(farewell)
             detachAll()
         }
     }
 
     private func breakSession(_ why: String) {
-        send(session.sessionEnded(CoveyError(.corrupt, "the host broke the protocol: \(why)")))
+        send(session.sessionEnded(CoveyError(.corrupt, "the host violated the protocol: \(why)")))
         sessionGone()
     }
 
@@ -216,10 +216,10 @@ package final class AgentServer {
 
     private func carryOut(_ request: GuestRequest?, _ reply: inout GuestReply) throws(CoveyError) {
         switch request {
-        case nil: throw CoveyError(.unsupported, "the guest agent does not know this request")
+        case nil: throw CoveyError(.unsupported, "the guest agent does not support this request")
         case .configure(let configuration): reply.configured = try configure(configuration)
         case .start(let request, let attachment):
-            guard hello.configured else { throw CoveyError(.conflict, "the machine is not configured") }
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             try start(request)
             if let attachment { reply.attached = try attach(request.id, attachment) }
         case .attach(let id, let attachment): reply.attached = try attach(id, attachment)
@@ -236,27 +236,27 @@ package final class AgentServer {
             try duties.hold()
             note(held: true)
         case .goOn(let news):
-            guard !turn.isUnderWay else { throw CoveyError(.conflict, "the machine is becoming a copy just now") }
+            guard !turn.isUnderWay else { throw CoveyError(.conflict, "the VM is being initialised as a fork") }
             try duties.setClock(news.clock)
             duties.reseed(news.seed)
             duties.letGo(sharesMemory: news.sharesMemory)
             note(held: false)
         case .ping: break
         case .setNetwork(let network, let hostname):
-            guard hello.configured else { throw CoveyError(.conflict, "the machine is not configured") }
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             try duties.setNetwork(network, hostname: hostname)
             hello.hostname = hostname ?? hello.hostname
         case .growDisk(let serial, let bytes): try MachineDisks.grow(serial, to: bytes)
         case .mountDisk(let mount), .releaseDisk(let mount):
-            guard hello.configured else { throw CoveyError(.conflict, "the machine is not configured") }
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             if case .mountDisk = request { try MachineDisks.plug(mount) } else { try MachineDisks.release(mount) }
         case .listeningPorts: reply.ports = ListeningSockets.all()
         case .usage: reply.usage = try MachineUsage.read()
         case .stream(let request, let attachment):
-            guard hello.configured else { throw CoveyError(.conflict, "the machine is not configured") }
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             reply.attached = try streams.open(request, attachment, defaults)
         case .setHealth(let probe):
-            guard hello.configured else { throw CoveyError(.conflict, "the machine is not configured") }
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             if goingDown == nil { health.watch(probe, defaults) }
         }
     }
@@ -281,7 +281,7 @@ package final class AgentServer {
     /// Goes on as another machine; the answer comes when its programs do.
     private func goOn(_ news: GuestGoingOn, as copy: GuestCopy, _ number: UInt64) throws(CoveyError) {
         guard hello.configured, goingDown == nil else {
-            throw CoveyError(.conflict, "only a machine that runs can go on as a copy")
+            throw CoveyError(.conflict, "only a running VM can resume as a fork")
         }
         let asked = sessions
         try turn.begin(news, copy, isHeld: hello.held, defaults) {
@@ -296,7 +296,7 @@ package final class AgentServer {
     /// What the host of the machine before had opened is not this one's.
     private func leaveSource() {
         for channel in channels.keys.sorted() + streams.channels {
-            send(session.channelClosed(channel: channel, CoveyError(.conflict, "the machine goes on as a copy")))
+            send(session.channelClosed(channel: channel, CoveyError(.conflict, "the VM resumed as a fork")))
         }
         detachAll()
         for id in order where id != mainExecID {
@@ -346,14 +346,14 @@ package final class AgentServer {
 
     private func start(_ request: GuestExecRequest) throws(CoveyError) {
         guard !request.id.isEmpty, request.id.utf8.count <= 64 else {
-            throw CoveyError(.invalid, "an exec's id has 1 to 64 characters")
+            throw CoveyError(.invalid, "an exec ID must have 1 to 64 characters")
         }
         if execs[request.id] != nil { return }
-        guard goingDown == nil else { throw CoveyError(.unavailable, "the machine is going down", retryable: false) }
+        guard goingDown == nil else { throw CoveyError(.unavailable, "the VM is shutting down", retryable: false) }
         guard execs.values.count(where: { $0.exit == nil }) < AgentServer.mostExecs else {
             throw CoveyError(
-                .exhausted, "the machine runs \(AgentServer.mostExecs) programs for its host already",
-                remedy: "end some of them (covey exec ls)")
+                .exhausted, "the VM has reached its limit of \(AgentServer.mostExecs) execs",
+                remedy: "stop some of them (covey exec ls)")
         }
         let main = request.id == mainExecID ? defaults.main : nil
         let exec =
@@ -399,7 +399,7 @@ package final class AgentServer {
 
     private func acknowledge(_ id: String) throws(CoveyError) {
         guard let exec = execs[id] else { return }
-        guard exec.exit != nil else { throw CoveyError(.conflict, "exec \(id) still runs") }
+        guard exec.exit != nil else { throw CoveyError(.conflict, "exec \(id) is still running") }
         forget(id)
         if id == mainExecID { loop.post { self.mainTaken?() } }
     }

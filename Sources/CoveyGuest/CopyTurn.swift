@@ -40,16 +40,16 @@ final class CopyTurn {
     ) throws(CoveyError) {
         let began = ContinuousClock.now
         guard copy.identity.utf8.count == 32, !copy.hostname.isEmpty else {
-            throw CoveyError(.invalid, "a copy needs a machine id of 32 digits and a name")
+            throw CoveyError(.invalid, "a fork needs a name and a machine ID of 32 digits")
         }
         if let turning {
             guard turning == copy.turn else {
-                throw CoveyError(.conflict, "the machine is becoming another copy just now", retryable: true)
+                throw CoveyError(.conflict, "the VM is already being initialised as another fork", retryable: true)
             }
             return waiting.append(done)
         }
         guard taken == copy.turn || isHeld else {
-            throw CoveyError(.conflict, "only a machine whose programs are held can go on as a copy")
+            throw CoveyError(.conflict, "the VM's processes must be frozen before it resumes as a fork")
         }
         try duties.setClock(news.clock)
         duties.reseed(news.seed)

@@ -10,8 +10,8 @@ extension Exec {
     ) throws(CoveyError) -> Exec {
         guard others.count(where: { $0.request.shell != nil && $0.exit == nil }) < ShellServer.most else {
             throw CoveyError(
-                .exhausted, "the machine serves \(ShellServer.most) connections of ssh already",
-                remedy: "end some of them, or let sessions share one (ControlMaster of ssh_config)")
+                .exhausted, "the VM has reached its limit of \(ShellServer.most) ssh connections",
+                remedy: "close some of them, or share one between sessions (ControlMaster in ssh_config)")
         }
         let server = ShellServer(id: request.id, shell: shell, environment: defaults.environment)
         var prepared = request

@@ -83,15 +83,15 @@ final class ForkHook {
         }
         switch exit {
         case .exited(0): break
-        case .exited(let code): agentLog("\(path) ended with exit code \(code)")
-        case .signalled(let signal): agentLog("\(path) was ended by signal \(signal)")
+        case .exited(let code): agentLog("\(path) exited with code \(code)")
+        case .signalled(let signal): agentLog("\(path) was killed by signal \(signal)")
         case .notStarted(_, let message), .outOfMemory(_, let message): agentLog(message)
         }
     }
 
     private func giveUp(_ why: String) {
         guard !isOver else { return }
-        agentLog("the programs in \(why), and are ended")
+        agentLog("the hooks in \(why); killing them")
         end()
         finish()
     }

@@ -12,8 +12,8 @@ enum GivenFiles {
                 try writeFileAtomically(file.path, file.content ?? [], mode: file.mode)
             } catch {
                 throw CoveyError(
-                    .failure, "the file \(file.path) could not be written into the machine: \(error)",
-                    remedy: "give it another path, or a larger --disk")
+                    .failure, "the file \(file.path) could not be written into the VM: \(error)",
+                    remedy: "use another path, or a larger --disk")
             }
         }
     }

@@ -22,7 +22,7 @@ final class GuestDial {
 
     /// Begins; `done` is called once, in a later turn of the loop.
     func begin() {
-        timer = loop.after(.seconds(10)) { [weak self] in self?.fail("does not answer") }
+        timer = loop.after(.seconds(10)) { [weak self] in self?.fail("does not respond") }
         loop.post { [weak self] in self?.connectNext(0) }
     }
 

@@ -94,7 +94,7 @@ final class HostStream {
         case .success(let descriptor):
             sources[.standardOutput] = Source(descriptor: descriptor)
             let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 3)
-            if copy >= 0 { input = copy } else { exit = .notStarted(code: errno, message: "no descriptor is left") }
+            if copy >= 0 { input = copy } else { exit = .notStarted(code: errno, message: "out of file descriptors") }
         case .failure(let error): exit = .notStarted(code: 111, message: error.message)
         }
         writeInput()
@@ -276,7 +276,7 @@ final class HostStream {
         do throws(SystemError) {
             try loop.add(descriptor, interest) { _ in handler() }
         } catch {
-            agentLog("a stream: \(error)")
+            agentLog("stream failed: \(error)")
         }
     }
 }

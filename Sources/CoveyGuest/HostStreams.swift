@@ -32,8 +32,8 @@ final class HostStreams {
     ) throws(CoveyError) -> GuestReply.Attached {
         guard streams.count + leaving.count < HostStreams.most, streams[attachment.channel] == nil else {
             throw CoveyError(
-                .exhausted, "the machine has \(HostStreams.most) connections to its host already",
-                remedy: "end some of them")
+                .exhausted, "the VM has reached its limit of \(HostStreams.most) connections to the host",
+                remedy: "close some of them")
         }
         let stream = HostStream(attachment, loop: loop)
         streams[stream.channel] = stream

@@ -61,10 +61,10 @@ let toolPrograms = "/run/covey/tools/bin"
 /// Starts a program with its descriptors.
 func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(LaunchFailure) -> LaunchedProgram {
     let program = request.program
-    guard let name = program.arguments.first, !name.isEmpty else { throw LaunchFailure(127, "no program is named") }
+    guard let name = program.arguments.first, !name.isEmpty else { throw LaunchFailure(127, "no command was given") }
     let user = program.user ?? defaults.user
     guard let identity = Accounts.ofThisRoot().identity(user) else {
-        throw LaunchFailure(125, "the machine has no user or group \(user ?? "root")")
+        throw LaunchFailure(125, "the VM has no user or group \(user ?? "root")")
     }
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }
@@ -146,7 +146,7 @@ private func openDescriptors(
         return result
     } catch {
         for descriptor in Set(result.theirs + result.ours) where descriptor >= 0 { close(descriptor) }
-        throw LaunchFailure(125, "the machine could not start a process: \(error)")
+        throw LaunchFailure(125, "the VM could not start a process: \(error)")
     }
 }
 

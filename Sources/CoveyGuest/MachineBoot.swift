@@ -40,7 +40,7 @@ package struct MachineBoot {
             agentLog("\(error)")
             boot.problem = CoveyError(
                 error.isErrno(ENODEV) ? .notFound : .failure, "the guest could not mount its root disk: \(error)",
-                remedy: "look at the machine's console (covey logs --console)")
+                remedy: "check the VM's console (covey logs --console)")
         }
         return boot
     }

@@ -16,16 +16,16 @@ enum MachineDisks {
         } catch  where mount.content == .share {
             throw CoveyError(
                 error.isErrno(ENODEV) ? .unsupported : .failure,
-                "the shared folder could not be mounted at \(mount.path): \(error)",
+                "the shared directory could not be mounted at \(mount.path): \(error)",
                 remedy: error.isErrno(ENODEV)
-                    ? "the machine's kernel has no virtiofs; choose one that has (covey kernel inspect)"
-                    : "look at the machine's console (covey logs --console)")
+                    ? "the VM's kernel has no virtiofs; choose one that has it (covey kernel inspect)"
+                    : "check the VM's console (covey logs --console)")
         } catch {
             throw CoveyError(
-                .failure, "the disk \(mount.serial) could not be put at \(mount.path): \(error)",
+                .failure, "the disk \(mount.serial) could not be mounted at \(mount.path): \(error)",
                 remedy: error.isErrno(EROFS)
-                    ? "it was not unmounted in order; attach it to a machine that may write, and start that once"
-                    : "look at the machine's console (covey logs --console)")
+                    ? "it was not unmounted cleanly; attach it read-write to a VM and start that VM once"
+                    : "check the VM's console (covey logs --console)")
         }
         guard mount.content == .ext4, !mount.readOnly else { return }
         try VolumeSeed(path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial).run()
@@ -64,7 +64,7 @@ enum MachineDisks {
     static func grow(_ serial: String, to bytes: UInt64) throws(CoveyError) {
         guard let disk = disk(serial),
             let place = everything().first(where: { $0.device == "/dev/\(disk)" && $0.type == "ext4" })
-        else { throw CoveyError(.notFound, "no ext4 file system on disk \(serial) is in use") }
+        else { throw CoveyError(.notFound, "disk \(serial) has no mounted ext4 file system") }
         do throws(SystemError) {
             let seen = 512 * (UInt64(try readText("/sys/block/\(disk)/size").trimmed) ?? 0)
             if seen >= bytes { return try FileSystemGrowth.run(disk: place.device, mountedAt: place.path) }

@@ -18,7 +18,7 @@ enum MachineIdentity {
             try renewTransientID(id)
             for path in ["/var/lib/dbus/machine-id", "/etc/machine-id"] { try renewMachineID(path, id) }
         } catch {
-            throw error.coveyError.with(context: "the copied machine cannot get an identity of its own")
+            throw error.coveyError.with(context: "cannot give the copied VM a new identity")
         }
     }
 
@@ -56,7 +56,7 @@ enum MachineIdentity {
                 ], environment: ["PATH=\(defaultSearchPath)", "HOME=/root"], rights: .inherited)
             let child = try plan.start()
             if try !hasSucceeded(child.pid, until: end) {
-                agentLog("no host key of type \(type) could be made")
+                agentLog("cannot generate a host key of type \(type)")
             } else {
                 // The agent makes nothing that others may read; this half is for everybody.
                 try check("chmod", key) { chmod("\(key).pub", 0o644) }

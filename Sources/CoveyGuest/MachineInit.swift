@@ -86,7 +86,7 @@ package final class MachineInit: MachineDuties {
         if case .imageInit(let path) = configuration.purpose, access(path, X_OK) != 0 {
             throw CoveyError(
                 .notFound, "the image's init \(path) cannot be executed: \(String(cString: strerror(errno)))",
-                remedy: "choose a program to run instead")
+                remedy: "specify a command to run instead")
         }
         if let identity = configuration.identity { try MachineIdentity.renew(identity) }
         if let clock = configuration.clock { try setClock(clock) }
@@ -147,7 +147,7 @@ package final class MachineInit: MachineDuties {
         try change(copy.network ?? network.map { _ in GuestNetwork() }, hostname: copy.hostname)
         do throws(SystemError) { try StaleConnections.end() } catch {
             // They are of no use, and whoever waits for them notices by itself.
-            agentLog("connections of the machine before are not reset: \(error)")
+            agentLog("cannot reset connections inherited from the source VM: \(error)")
         }
         if !copy.isItself { try MachineIdentity.renew(copy.identity, patience: .seconds(3)) }
         isNews = true
@@ -187,7 +187,7 @@ package final class MachineInit: MachineDuties {
     private func handOver(to path: String, _ configuration: GuestConfiguration) throws(CoveyError) {
         guard getpid() == 1 else {
             throw CoveyError(
-                .conflict, "the image's init could not be executed on this boot before", remedy: "restart the machine")
+                .conflict, "the image's init already failed to execute during this boot", remedy: "restart the VM")
         }
         do throws(SystemError) {
             if configuration.readiness == .initSystem, InitNotification.speaks(path) {
@@ -242,7 +242,7 @@ package final class MachineInit: MachineDuties {
         while true {
             if agent > 0 {
                 _ = covey_await_child(agent)
-                agentLog("the agent has ended; another one takes over")
+                agentLog("the agent exited; restarting it")
             }
             // An agent that cannot live is not to eat the machine.
             usleep(200_000)

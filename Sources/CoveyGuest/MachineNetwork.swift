@@ -27,8 +27,8 @@ enum MachineNetwork {
         } catch {
             guard !error.isErrno(ENODEV) else {
                 throw CoveyError(
-                    .notFound, "the machine has no network device for \(error.subject)",
-                    remedy: "does its kernel have virtio_net? (covey kernel inspect)")
+                    .notFound, "the VM has no network device for \(error.subject)",
+                    remedy: "check that its kernel has virtio_net (covey kernel inspect)")
             }
             throw error.coveyError
         }
@@ -81,7 +81,7 @@ enum MachineNetwork {
         for gateway in interface.gateways {
             try sixMayFail(gateway) { () throws(SystemError) in
                 try socket.perform(
-                    .addDefault(gateway, by: link.index, metric: metric), "the route by \(gateway) on \(link.name)")
+                    .addDefault(gateway, by: link.index, metric: metric), "the route via \(gateway) on \(link.name)")
             }
         }
     }

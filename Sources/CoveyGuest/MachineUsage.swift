@@ -12,7 +12,7 @@ enum MachineUsage {
         } catch {
             throw error.coveyError
         }
-        throw CoveyError(.failure, "the guest's kernel does not say what is used")
+        throw CoveyError(.failure, "the guest kernel does not report resource usage")
     }
 
     /// Reads the two files' text; nil where they say nothing.

@@ -105,7 +105,7 @@ extension MachineDisks {
         case .raw:
             let users = DiskUsers.find(device)
             guard users.isEmpty else { throw busy(disk.path, users) }
-        case .share: throw CoveyError(.invalid, "\(disk.path) is no disk")
+        case .share: throw CoveyError(.invalid, "\(disk.path) is not a disk")
         }
         // What is mounted elsewhere, or part of another device, is held for itself alone.
         let held = open(device, O_RDONLY | O_EXCL | O_CLOEXEC)
@@ -114,7 +114,7 @@ extension MachineDisks {
         if isHeldElsewhere {
             if isUnmounted { try mount(disk) }
             throw CoveyError(
-                .conflict, "the disk at \(disk.path) is in use in another place of the machine",
+                .conflict, "the disk at \(disk.path) is in use elsewhere in the VM",
                 remedy: "unmount it there (findmnt -S \(device))")
         }
         forgetNames(of: disk, name)
@@ -124,7 +124,7 @@ extension MachineDisks {
     private static func busy(_ path: String, _ users: [String]) -> CoveyError {
         let names = users.isEmpty ? "" : " by \(users.joined(separator: ", "))"
         return CoveyError(
-            .conflict, "\(path) is in use in the machine\(names)", remedy: "end what uses it, or stop the machine")
+            .conflict, "\(path) is in use in the VM\(names)", remedy: "stop the processes that use it, or stop the VM")
     }
 
     private static func forgetNames(of disk: GuestMount, _ name: String) {

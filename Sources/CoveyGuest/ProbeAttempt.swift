@@ -30,7 +30,7 @@ final class ProbeAttempt {
         self.loop = loop
         self.done = done
         timer = loop.after(.milliseconds(probe.timeoutMilliseconds)) { [weak self] in
-            self?.end("no answer within \(Duration.milliseconds(probe.timeoutMilliseconds).text)")
+            self?.end("no response within \(Duration.milliseconds(probe.timeoutMilliseconds).text)")
         }
         switch action {
         case .exec(let arguments): run(arguments)
@@ -92,7 +92,7 @@ final class ProbeAttempt {
         switch exit {
         case .exited(0): nil
         case .exited(let code): "exit code \(code)"
-        case .signalled(let signal): "ended by signal \(signal)"
+        case .signalled(let signal): "killed by signal \(signal)"
         case .notStarted(_, let message), .outOfMemory(_, let message): message
         }
     }
@@ -109,7 +109,7 @@ final class ProbeAttempt {
     /// Asks one address after the other. What the first said counts: a machine without IPv6 says nothing of the second.
     private func connect(to index: Int, after failure: String?) {
         closeSocket()
-        guard index < ProbeAttempt.loopback.count else { return end(failure ?? "there is no address to ask") }
+        guard index < ProbeAttempt.loopback.count else { return end(failure ?? "no address to probe") }
         let peer = SocketEndpoint(ProbeAttempt.loopback[index], port: port)
         do throws(SystemError) {
             let raw = try beginTCP(peer).release()
@@ -140,7 +140,7 @@ final class ProbeAttempt {
         do throws(SystemError) {
             let bytes = Array(request.utf8)
             // A fresh connection has room for more than the longest request.
-            guard try writeSome(raw, bytes[...]) == bytes.count else { return end("it does not take a request") }
+            guard try writeSome(raw, bytes[...]) == bytes.count else { return end("cannot send the request") }
             loop.remove(raw)
             try loop.add(raw, .readable) { [weak self] _ in self?.read(raw) }
         } catch { end(ProbeAttempt.reason(error)) }
@@ -149,7 +149,7 @@ final class ProbeAttempt {
     private func read(_ raw: Int32) {
         do throws(SystemError) {
             while let bytes = try readSome(raw, limit: 1024) {
-                if bytes.isEmpty { return end("it ended the connection without an answer") }
+                if bytes.isEmpty { return end("connection closed without a response") }
                 head += bytes
                 if head.contains(10) || head.count > ProbeAttempt.longestHead { return end(judged()) }
             }
@@ -161,13 +161,13 @@ final class ProbeAttempt {
         let line = String(decoding: head.prefix { $0 != 10 && $0 != 13 }.prefix(80), as: UTF8.self)
         let words = line.split(separator: " ", maxSplits: 2)
         guard words.count >= 2, words[0].hasPrefix("HTTP/"), let status = Int(words[1]) else {
-            return "its answer is no HTTP"
+            return "the response is not HTTP"
         }
         return (200...399).contains(status) ? nil : "HTTP status \(status)"
     }
 
     private static func reason(_ error: SystemError) -> String {
-        error.isErrno(ECONNREFUSED) ? "nobody listens" : error.reason
+        error.isErrno(ECONNREFUSED) ? "connection refused" : error.reason
     }
 
     private func closeSocket() {

@@ -27,7 +27,7 @@ final class ProgramHold {
         } catch {
             release()
             let code: ErrorCode = error.isErrno(ETIMEDOUT) ? .deadline : .failure
-            throw CoveyError(code, "the machine's programs could not be held: \(error)")
+            throw CoveyError(code, "cannot freeze the VM's processes: \(error)")
         }
     }
 
@@ -79,7 +79,7 @@ final class ProgramHold {
             if free.isEmpty { return }
             for process in free where try !move(process, to: "\(tree)/\(Self.held)") { spared.insert(process) }
         }
-        throw SystemError("freeze", "programs that begin faster than they are found", errno: ETIMEDOUT)
+        throw SystemError("freeze", "processes that start faster than they can be frozen", errno: ETIMEDOUT)
     }
 
     /// Returns false for one that cannot be moved, which only the kernel's own threads are.

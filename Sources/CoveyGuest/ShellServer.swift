@@ -38,7 +38,7 @@ struct ShellServer {
         let tools = ShellServer.tools
         guard fileExists("\(tools)/sshd") else {
             throw CoveyError(
-                .unsupported, "the tools disk of the machine's kernel has no ssh server",
+                .unsupported, "the tools disk of the VM's kernel has no ssh server",
                 remedy: "run covey kernel import debian --name NAME, and recreate the VM with --kernel NAME; a kernel "
                     + "imported from a file gets a server only if the host has openssh-server and libnss-wrapper",
                 retryable: false)
@@ -76,13 +76,13 @@ struct ShellServer {
     private func check(_ accounts: ShellAccounts) throws(CoveyError) {
         guard let account = accounts.account(shell.access.user) else {
             throw CoveyError(
-                .notFound, "the machine has no user \(shell.access.user)",
-                remedy: "name one that is in its /etc/passwd, or log in as root", retryable: false)
+                .notFound, "the VM has no user \(shell.access.user)",
+                remedy: "specify a user from its /etc/passwd, or log in as root", retryable: false)
         }
         guard fileExists(account.shell) else {
             throw CoveyError(
-                .unsupported, "the machine lacks \(account.shell), the shell of its user \(account.name)",
-                remedy: "install busybox-static on the host, and import the kernel anew", retryable: false)
+                .unsupported, "the VM lacks \(account.shell), the shell of its user \(account.name)",
+                remedy: "install busybox-static on the host, and import the kernel again", retryable: false)
         }
     }
 

@@ -67,17 +67,17 @@ struct Spawn {
         switch Int(stage) {
         case COVEY_PROGRAM_EXEC where failure == ENOENT || failure == ENOTDIR:
             let exists = candidates.contains { access($0.hasPrefix("/") ? $0 : "\(directory)/\($0)", F_OK) == 0 }
-            guard exists else { return LaunchFailure(127, "\(name): not found in the machine") }
+            guard exists else { return LaunchFailure(127, "\(name): not found in the VM") }
             return LaunchFailure(
                 127, "\(name): its interpreter was not found; check its #! line, its line endings and its C library")
         case COVEY_PROGRAM_EXEC: return LaunchFailure(126, "\(name) cannot be executed: \(reason)")
-        case COVEY_PROGRAM_FOLDER: return LaunchFailure(125, "folder \(directory): \(reason)")
+        case COVEY_PROGRAM_FOLDER: return LaunchFailure(125, "directory \(directory): \(reason)")
         case COVEY_PROGRAM_USER: return LaunchFailure(125, "user \(identity.name): \(reason)")
         case COVEY_PROGRAM_TERMINAL: return LaunchFailure(125, "terminal: \(reason)")
         case COVEY_PROGRAM_LIMITS:
             let list = limits.map(\.description).joined(separator: ", ")
             return LaunchFailure(125, "ulimit \(list): \(reason); nofile is at most the sysctl fs.nr_open")
-        case _: return LaunchFailure(125, "the machine could not start a process: \(reason)")
+        case _: return LaunchFailure(125, "the VM could not start a process: \(reason)")
         }
     }
 }

@@ -17,7 +17,7 @@ final class ChannelSession: GuestSession {
 
     func configure(_ configuration: GuestConfiguration) async throws -> GuestConfigured {
         let reply = try await core.perform(.configure(configuration))
-        guard let configured = reply.configured else { throw core.breach("an answer without a result") }
+        guard let configured = reply.configured else { throw core.breach("a response without a result") }
         return configured
     }
 
@@ -65,7 +65,7 @@ final class ChannelSession: GuestSession {
     func listeningPorts() async throws -> [ListeningPort] { try await core.perform(.listeningPorts).ports }
 
     func usage() async throws -> GuestUsage {
-        guard let usage = try await core.perform(.usage).usage else { throw core.breach("an answer without a result") }
+        guard let usage = try await core.perform(.usage).usage else { throw core.breach("a response without a result") }
         return usage
     }
 

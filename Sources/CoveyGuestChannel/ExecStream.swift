@@ -107,7 +107,9 @@ final class ExecStream: GuestExecStream {
     }
 
     private func checkBound() throws(FrameFault) {
-        if state.withLock({ $0.queue.count }) > ExecStream.mostItems { throw FrameFault("output in too many pieces") }
+        if state.withLock({ $0.queue.count }) > ExecStream.mostItems {
+            throw FrameFault("output in too many fragments")
+        }
     }
 
     private func add(_ body: (inout [GuestExecOutput]) -> Void) {
@@ -156,7 +158,7 @@ final class ExecStream: GuestExecStream {
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
                 let now = state.withLock { state -> Result<GuestExecOutput?, any Error>? in
-                    precondition(state.reading == nil, "two tasks read one program")
+                    precondition(state.reading == nil, "two tasks read the same exec")
                     if !state.queue.isEmpty { return .success(state.takeFirst()) }
                     if state.endDelivered { return .success(nil) }
                     if let end = state.end {

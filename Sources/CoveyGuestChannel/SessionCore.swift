@@ -75,7 +75,8 @@ final class SessionCore: Sendable {
                 let bytes = try await stream.read(limit: 256 << 10)
                 if bytes.isEmpty {
                     return end(
-                        CoveyError(.unavailable, "the guest's channel was closed", remedy: "is the machine running?"))
+                        CoveyError(
+                            .unavailable, "the guest's channel was closed", remedy: "check that the VM is running"))
                 }
                 try receive(bytes)
             }
@@ -165,7 +166,7 @@ final class SessionCore: Sendable {
             waiting?.resume(returning: hello)
         case .reply(let reply): settle(reply)
         case .event(let event):
-            guard events.add(event) else { throw FrameFault("more events than anybody reads") }
+            guard events.add(event) else { throw FrameFault("too many unread events") }
         case .output(let channel, let output, let offset, let bytes):
             try stream(channel)?.deliver(output, offset, bytes)
         case .dropped(let channel, let output, let count): try stream(channel)?.dropped(output, count)
@@ -203,7 +204,7 @@ final class SessionCore: Sendable {
 
     /// Asks the guest for something. Errors: the guest's, ``ErrorCode/deadline``, how the session ended.
     func perform(_ request: GuestRequest, within limit: Duration? = nil) async throws -> GuestReply {
-        try await withDeadline(limit ?? requestDeadline, "the guest's answer") {
+        try await withDeadline(limit ?? requestDeadline, "waiting for the guest's response") {
             try await self.ask { _ in (request, nil) }
         }
     }
@@ -230,7 +231,7 @@ final class SessionCore: Sendable {
         let (number, bytes) = try state.withLock { state -> (UInt64, [UInt8]) in
             if let ended = state.ended { throw ended }
             guard state.queued < SessionCore.mostQueued, state.replies.count < SessionCore.mostRequests else {
-                throw CoveyError(.unavailable, "the guest does not take requests", remedy: "restart the machine")
+                throw CoveyError(.unavailable, "the guest is not accepting requests", remedy: "restart the VM")
             }
             let (request, stream) = make(&state.session)
             let (number, bytes) = try state.session.request(request)
@@ -275,8 +276,8 @@ final class SessionCore: Sendable {
     /// The guest broke the protocol.
     func breach(_ what: String) -> CoveyError {
         CoveyError(
-            .corrupt, "the guest broke the protocol: \(what)",
-            remedy: "restart the machine; what runs in it cannot be trusted", retryable: false)
+            .corrupt, "the guest violated the protocol: \(what)",
+            remedy: "restart the VM; its software may be compromised", retryable: false)
     }
 
     /// Ends the session once; nil where its owner closed it.

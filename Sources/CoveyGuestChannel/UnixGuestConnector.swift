@@ -18,7 +18,7 @@ package struct UnixGuestConnector: GuestConnector {
     package func connect(to socket: String, deadline: Duration) async throws -> any GuestSession {
         let reactor = reactor
         let requestDeadline = requestDeadline
-        return try await withDeadline(deadline, "the guest's hello on \(socket)") {
+        return try await withDeadline(deadline, "waiting for the guest's hello on \(socket)") {
             let stream: ByteStream
             do {
                 if let vsock = HybridVsock(socket) {
@@ -28,7 +28,8 @@ package struct UnixGuestConnector: GuestConnector {
                 }
             } catch let error as SystemError {
                 throw CoveyError(
-                    .unavailable, "the guest's channel \(socket) cannot be reached", remedy: "is the machine running?",
+                    .unavailable, "the guest's channel \(socket) cannot be reached",
+                    remedy: "check that the VM is running",
                     cause: error)
             }
             return try await UnixGuestConnector.open(stream, requestDeadline: requestDeadline)
@@ -41,7 +42,7 @@ package struct UnixGuestConnector: GuestConnector {
         var pause = Duration.milliseconds(10)
         while true {
             do {
-                return try await withDeadline(.seconds(2), "the answer of \(vsock.text)") {
+                return try await withDeadline(.seconds(2), "the handshake with \(vsock.text)") {
                     try await vsock.connect(reactor)
                 }
             } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
@@ -60,8 +61,9 @@ package struct UnixGuestConnector: GuestConnector {
             guard (1...guestProtocolVersion).contains(hello.protocolVersion) else {
                 throw CoveyError(
                     .unsupported,
-                    "the guest agent speaks protocol \(hello.protocolVersion), this program 1 to \(guestProtocolVersion)",
-                    remedy: "restart the machine, so that it boots with this version's agent")
+                    "the guest agent uses protocol \(hello.protocolVersion), but this daemon supports 1 to "
+                        + "\(guestProtocolVersion)",
+                    remedy: "restart the VM, so that it boots with this version's agent")
             }
             return ChannelSession(core: core, hello: hello)
         } catch {

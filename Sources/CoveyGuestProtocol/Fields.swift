@@ -81,14 +81,14 @@ package struct FieldReader {
             var length = 0
             var shift = 0
             while true {
-                guard position < bytes.endIndex, shift <= 21 else { throw FrameFault("a message is cut off") }
+                guard position < bytes.endIndex, shift <= 21 else { throw FrameFault("a message is truncated") }
                 let byte = bytes[position]
                 position += 1
                 length |= Int(byte & 0x7F) << shift
                 shift += 7
                 if byte & 0x80 == 0 { break }
             }
-            guard length <= bytes.endIndex - position else { throw FrameFault("a message is cut off") }
+            guard length <= bytes.endIndex - position else { throw FrameFault("a message is truncated") }
             guard fields.count < 16384 else { throw FrameFault("a message has too many fields") }
             fields.append((tag, position..<(position + length)))
             position += length

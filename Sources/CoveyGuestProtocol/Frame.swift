@@ -123,7 +123,7 @@ struct FrameHeader {
 
     /// Reads 32 bytes from a position. Errors: wrong magic, checksum or length.
     init(_ bytes: [UInt8], at start: Int) throws(FrameFault) {
-        guard bytes[start..<(start + 4)].elementsEqual(Frame.magic) else { throw FrameFault("no frame begins here") }
+        guard bytes[start..<(start + 4)].elementsEqual(Frame.magic) else { throw FrameFault("missing start of frame") }
         guard
             bytes.littleEndian(UInt32.self, at: start + 28)
                 == CRC32C.checksum(bytes[start..<(start + 28)])

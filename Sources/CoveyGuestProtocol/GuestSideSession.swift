@@ -64,7 +64,7 @@ package struct GuestSideSession {
     }
 
     private mutating func broken(_ fault: FrameFault) -> Input {
-        let farewell = sessionEnded(CoveyError(.corrupt, "the host broke the protocol: \(fault)"))
+        let farewell = sessionEnded(CoveyError(.corrupt, "the host violated the protocol: \(fault)"))
         session = nil
         return .broken(fault, farewell: farewell)
     }
@@ -77,7 +77,7 @@ package struct GuestSideSession {
             let (number, request) = try GuestRequest.decode(message)
             return .request(number: number, request)
         case .input:
-            guard frame.payload.count > 8 else { throw FrameFault("input without bytes") }
+            guard frame.payload.count > 8 else { throw FrameFault("empty input") }
             let offset = frame.payload.littleEndian(UInt64.self, at: 0)
             return .input(channel: frame.channel, offset: offset, Array(frame.payload[8...]))
         case .inputEnd: return .inputEnd(channel: frame.channel)
@@ -86,7 +86,7 @@ package struct GuestSideSession {
             return .outputCredit(channel: frame.channel, output, upTo: offset)
         case .detach: return .detach(channel: frame.channel)
         case .open, .hello, .reply, .event, .output, .dropped, .inputCredit, .exit, .channelClosed, .sessionEnded:
-            throw FrameFault("a host does not send frames of type \(frame.type)")
+            throw FrameFault("unexpected frame type \(frame.type) from the host")
         }
     }
 
@@ -167,7 +167,7 @@ extension Frame {
     /// The output and offset that a payload begins with.
     func outputAndOffset() throws(FrameFault) -> (GuestOutput, UInt64) {
         guard payload.count >= 9, let output = GuestOutput(rawValue: payload[0]) else {
-            throw FrameFault("a frame of an unknown output")
+            throw FrameFault("a frame for an unknown output")
         }
         return (output, payload.littleEndian(UInt64.self, at: 1))
     }

@@ -49,7 +49,7 @@ extension GuestStreamRequest {
             } else {
                 purpose = .dial(.port(try fields.number(4, as: UInt16.self) ?? 0))
             }
-        case let kind: throw FrameFault("a stream of the unknown purpose \(kind ?? 0)")
+        case let kind: throw FrameFault("a stream with unknown purpose \(kind ?? 0)")
         }
     }
 }

@@ -50,7 +50,7 @@ extension ListeningPort {
         switch try fields.number(1) {
         case 1: transport = .tcp
         case 2: transport = .udp
-        case let kind: throw FrameFault("a port of the unknown transport \(kind ?? 0)")
+        case let kind: throw FrameFault("a port with unknown transport \(kind ?? 0)")
         }
         guard let port = try fields.number(3, as: UInt16.self) else { throw FrameFault("a port without a number") }
         self.init(

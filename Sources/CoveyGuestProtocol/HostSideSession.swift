@@ -74,13 +74,13 @@ package struct HostSideSession {
         case .sessionEnded: return .ended(try GuestErrorMessage.decode(frame.payload))
         case .output, .dropped, .inputCredit, .exit, .channelClosed: return try decodeOnChannel(frame)
         case .open, .request, .input, .inputEnd, .outputCredit, .detach:
-            throw FrameFault("a guest does not send frames of type \(frame.type)")
+            throw FrameFault("unexpected frame type \(frame.type) from the guest")
         }
     }
 
     private mutating func settle(_ reply: GuestReply) throws(FrameFault) -> GuestReply {
         guard let attachment = pending.removeValue(forKey: reply.number) else {
-            throw FrameFault("a reply to a request that was not made")
+            throw FrameFault("a reply to an unknown request")
         }
         guard let attachment, reply.error == nil else { return reply }
         guard let attached = reply.attached else { throw FrameFault("an attachment without offsets") }
@@ -105,22 +105,24 @@ package struct HostSideSession {
             let (output, offset) = try frame.outputAndOffset()
             let count = UInt64(frame.payload.count - 9)
             guard count > 0, offset == channel.next[output] else { throw FrameFault("output with a gap") }
-            guard offset + count <= channel.credit[output] ?? 0 else { throw FrameFault("more output than was asked") }
+            guard offset + count <= channel.credit[output] ?? 0 else {
+                throw FrameFault("output exceeds the flow control window")
+            }
             channel.next[output] = offset + count
             return .output(channel: frame.channel, output, offset: offset, Array(frame.payload[9...]))
         case .dropped:
             let (output, offset) = try frame.outputAndOffset()
             let before = channel.next[output] ?? 0
-            guard offset > before, offset < 1 << 62 else { throw FrameFault("output that goes back") }
+            guard offset > before, offset < 1 << 62 else { throw FrameFault("the output offset decreased") }
             channel.next[output] = offset
             return .dropped(channel: frame.channel, output, count: offset - before)
         case .inputCredit:
-            guard frame.payload.count == 8 else { throw FrameFault("a credit that says nothing") }
+            guard frame.payload.count == 8 else { throw FrameFault("an empty flow control credit") }
             return .inputCredit(channel: frame.channel, upTo: frame.payload.littleEndian(UInt64.self, at: 0))
         case .exit:
             let message = try GuestExitMessage.decode(frame.payload)
             for output in GuestOutput.allCases where message.written[output] ?? 0 > channel.next[output] ?? 0 {
-                throw FrameFault("a program ended before its output")
+                throw FrameFault("a process exited before its output was complete")
             }
             channels[frame.channel] = nil
             return .exit(channel: frame.channel, message.exit)
@@ -128,7 +130,7 @@ package struct HostSideSession {
             channels[frame.channel] = nil
             return .channelClosed(channel: frame.channel, try GuestErrorMessage.decode(frame.payload))
         case .open, .request, .input, .inputEnd, .outputCredit, .detach, .hello, .reply, .event, .sessionEnded:
-            throw FrameFault("a guest does not send frames of type \(frame.type)")
+            throw FrameFault("unexpected frame type \(frame.type) from the guest")
         }
     }
 
@@ -146,7 +148,7 @@ package struct HostSideSession {
         let message = request.encoded(number: number)
         guard message.count <= MessageAssembler.longestMessage else {
             throw CoveyError(
-                .invalid, "the program's arguments and environment are longer than 1 MiB",
+                .invalid, "the command's arguments and environment exceed 1 MiB",
                 remedy: "pass large data through standard input")
         }
         lastRequest = number

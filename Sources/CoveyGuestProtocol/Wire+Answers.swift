@@ -64,7 +64,7 @@ extension GuestReply {
         var reply = GuestReply(number: number, error: try fields.error(2))
         if let configured = try fields.number(3) {
             guard let value = UInt8(exactly: configured).flatMap(GuestConfigured.init(rawValue:)) else {
-                throw FrameFault("an unknown answer to a configuration")
+                throw FrameFault("an unknown response to a configuration")
             }
             reply.configured = value
         }
@@ -76,7 +76,7 @@ extension GuestReply {
         }
         for port in try fields.messages(6) {
             guard reply.ports.count < ListeningPort.mostInGuest else {
-                throw FrameFault("more ports than a guest lists")
+                throw FrameFault("too many listening ports")
             }
             reply.ports.append(try ListeningPort(port))
         }
@@ -128,7 +128,7 @@ extension GuestEvent {
         case .outOfMemory(let message):
             out.put(1, UInt64(10))
             out.put(4, message)
-        case .ended: preconditionFailure("the end of a session is no message")
+        case .ended: preconditionFailure("the end of a session is not a message")
         }
         return out.bytes
     }
@@ -140,7 +140,7 @@ extension GuestEvent {
         case 1: return .configured
         case 2: return .started
         case 3:
-            guard let exit = try fields.exit(3) else { throw FrameFault("an exec ended without saying how") }
+            guard let exit = try fields.exit(3) else { throw FrameFault("an exec ended without an exit status") }
             return .execEnded(id: try fields.required(2), exit)
         case 4: return .rebooting
         case 5: return .poweringOff(reason: fields.plainText(4) ?? "")
@@ -178,7 +178,7 @@ package struct GuestExitMessage: Hashable, Sendable {
     /// Reads a message.
     package static func decode(_ bytes: [UInt8]) throws(FrameFault) -> GuestExitMessage {
         let fields = try FieldReader(bytes)
-        guard let exit = try fields.exit(1) else { throw FrameFault("an exit that says nothing") }
+        guard let exit = try fields.exit(1) else { throw FrameFault("an empty exit status") }
         return GuestExitMessage(exit: exit, written: try fields.offsets(2))
     }
 }

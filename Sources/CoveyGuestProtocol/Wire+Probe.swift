@@ -27,7 +27,7 @@ extension Probe {
         case 1: action = .exec(fields.texts(2))
         case 2: action = .tcp(port: try fields.number(3, as: UInt16.self) ?? 0)
         case 3: action = .http(port: try fields.number(3, as: UInt16.self) ?? 0, path: fields.text(4) ?? "/")
-        case let kind: throw FrameFault("a probe of the unknown kind \(kind ?? 0)")
+        case let kind: throw FrameFault("a probe of unknown kind \(kind ?? 0)")
         }
         self.init(action)
         periodMilliseconds = try fields.signed(5) ?? periodMilliseconds

@@ -184,11 +184,11 @@ extension GuestConfiguration {
         let purpose: GuestPurpose
         switch try fields.number(3) {
         case 1:
-            guard let program = try fields.program(4) else { throw FrameFault("a machine without its program") }
+            guard let program = try fields.program(4) else { throw FrameFault("a VM configuration without a command") }
             purpose = .program(program)
         case 2: purpose = .imageInit(path: try fields.required(5))
         case 3: purpose = .idle
-        case let kind: throw FrameFault("a machine of the unknown purpose \(kind ?? 0)")
+        case let kind: throw FrameFault("a VM with unknown purpose \(kind ?? 0)")
         }
         let clock = try fields.signed(2).map(Timestamp.init(milliseconds:))
         self.init(
@@ -204,7 +204,7 @@ extension GuestConfiguration {
         switch try fields.number(13) {
         case 1: readiness = .initSystem
         case 2:
-            guard let inner = try fields.message(14) else { throw FrameFault("a probe that tries nothing") }
+            guard let inner = try fields.message(14) else { throw FrameFault("a probe without an action") }
             readiness = .probe(try Probe(inner))
         case _: break
         }
@@ -227,7 +227,7 @@ extension GuestExecRequest {
     }
 
     fileprivate init(_ fields: FieldReader) throws(FrameFault) {
-        guard let program = try fields.program(2) else { throw FrameFault("an exec without its program") }
+        guard let program = try fields.program(2) else { throw FrameFault("an exec without a command") }
         self.init(
             id: try fields.required(1), program: program, terminalSize: try fields.terminalSize(3),
             overflow: try fields.value(4, GuestOverflow.self))

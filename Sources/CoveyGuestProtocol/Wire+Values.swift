@@ -125,7 +125,7 @@ extension FieldReader {
         case 1: return fields.plainText(4).map { .outOfMemory(code: value, message: $0) } ?? .exited(value)
         case 2: return .signalled(value)
         case 3: return .notStarted(code: value, message: fields.plainText(3) ?? "")
-        case let kind: throw FrameFault("an exit of the unknown kind \(kind ?? 0)")
+        case let kind: throw FrameFault("an exit of unknown kind \(kind ?? 0)")
         }
     }
 

@@ -13,7 +13,7 @@ extension HostCarrier {
             links = try host.links()
             routes = try host.routes()
         } catch { problems.append("\(CoveyError.wrapping(error))") }
-        if !fileExists("/dev/net/tun") { problems.append("this host has no taps: run modprobe tun") }
+        if !fileExists("/dev/net/tun") { problems.append("this host does not support tap devices: run modprobe tun") }
         if HostProgram.nft.path == nil {
             problems.append("nft is not installed: run apt-get install \(HostProgram.nft.package)")
         }

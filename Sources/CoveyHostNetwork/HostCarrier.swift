@@ -53,7 +53,7 @@ final class HostCarrier: Sendable {
         try state.withLock { state in
             if wanted != NetworkState(), HostProgram.nft.path == nil {
                 throw CoveyError(
-                    .unsupported, "this host cannot carry networks: nft is not installed",
+                    .unsupported, "networking is unavailable on this host: nft is not installed",
                     remedy: "run: apt-get install \(HostProgram.nft.package)")
             }
             var links = try HostLinks(names, beforeStep: beforeStep)
@@ -202,7 +202,7 @@ final class HostCarrier: Sendable {
         }
         if bind == .v6(IPv6Address(high: 0, low: 1)) {
             throw CoveyError(
-                .unsupported, "\(port) cannot be published: packets of ::1 cannot leave the loopback link",
+                .unsupported, "\(port) cannot be published: packets from ::1 cannot leave the loopback interface",
                 remedy: "publish it on 127.0.0.1")
         }
         return .v6(six)
@@ -210,8 +210,8 @@ final class HostCarrier: Sendable {
 
     private func taken(_ place: PortHolds.Place, by holder: String) -> CoveyError {
         CoveyError(
-            .conflict, "port \(place.port)/\(place.transport.rawValue) of \(place.address) is held by \(holder)",
-            remedy: "publish another port, or end what holds it")
+            .conflict, "port \(place.port)/\(place.transport.rawValue) on \(place.address) is held by \(holder)",
+            remedy: "publish another port, or stop the process or VM that uses it")
     }
 
     private func refused(_ place: PortHolds.Place, _ error: SystemError) -> CoveyError {
@@ -222,7 +222,7 @@ final class HostCarrier: Sendable {
         }
         guard error.isErrno(EADDRINUSE) else { return error.coveyError }
         let process = SocketTable.holder(of: place).flatMap { SocketTable.process(of: $0.inode) }
-        return taken(place, by: process.map { "\($0.program) (pid \($0.pid))" } ?? "another program")
+        return taken(place, by: process.map { "\($0.program) (pid \($0.pid))" } ?? "another process")
     }
 
     /// What the machine receives passes a token bucket on its tap.
@@ -262,7 +262,7 @@ final class HostCarrier: Sendable {
                 NetworkProblem(
                     key: key, network: tap.interface.network,
                     error: CoveyError(
-                        .failure, "the tap of vm \(tap.interface.name) vanished while it ran, and was made again",
+                        .failure, "the tap device of running vm \(tap.interface.name) disappeared and was recreated",
                         remedy: "restart it: covey vm restart \(tap.interface.name)")))
         }
     }

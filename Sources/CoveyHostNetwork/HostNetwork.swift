@@ -104,7 +104,7 @@ package actor HostNetwork: NetworkHost {
             poolProblem = nil
             return isFull
         } catch {
-            poolProblem = "no taps can be made ahead of need: \(CoveyError.wrapping(error))"
+            poolProblem = "cannot preallocate tap devices: \(CoveyError.wrapping(error))"
             return true
         }
     }

@@ -75,7 +75,7 @@ struct HostSettings: Sendable {
             if read.boot == record.boot { record = read }
         } catch is DecodingError {
             let aside = try moveAside(path) ?? path
-            onProblem("the host's settings before Covey changed them cannot be read any more: see \(aside)")
+            onProblem("the saved original network settings of the host cannot be read: see \(aside)")
         }
     }
 

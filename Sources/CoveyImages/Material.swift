@@ -31,12 +31,13 @@ package struct NoCatalogs: CatalogReader {
 
     package func entries(of catalog: String?, insecure: Bool) async throws -> [CatalogEntry] {
         guard let catalog else { return [] }
-        throw CoveyError.notFound("catalog", catalog, remedy: "name it in the daemon's configuration")
+        throw CoveyError.notFound("catalog", catalog, remedy: "add it to catalog.sources in the daemon's configuration")
     }
 
     package func fetch(
         _ entry: CatalogEntry, to path: String, insecure: Bool, progress: @escaping ProgressHandler
     ) async throws {
-        throw CoveyError.notFound("catalog", entry.catalog, remedy: "name it in the daemon's configuration")
+        throw CoveyError.notFound(
+            "catalog", entry.catalog, remedy: "add it to catalog.sources in the daemon's configuration")
     }
 }

@@ -47,7 +47,7 @@ package final class Forwarder: Sendable {
             // Owned by `asking`: it takes itself out at its end, and `end` cancels what is left.
             let task = Task {
                 defer { self.state.withLock { _ = $0.asking.removeValue(forKey: key) } }
-                return try await withDeadline(self.patience.whole, "the answer to \(key.question.name)") {
+                return try await withDeadline(self.patience.whole, "resolving \(key.question.name)") {
                     try await self.askAll(key)
                 }
             }
@@ -72,7 +72,7 @@ package final class Forwarder: Sendable {
 
     private func askAll(_ key: CacheKey) async throws -> DNSMessage {
         let servers = upstreams.servers(now: .now)
-        guard !servers.isEmpty else { throw CoveyError(.unavailable, "no server is known") }
+        guard !servers.isEmpty else { throw CoveyError(.unavailable, "no upstream DNS server is configured") }
         var failed: DNSMessage?
         var cause: (any Error)?
         for limit in patience.rounds {
@@ -91,7 +91,7 @@ package final class Forwarder: Sendable {
             // Who refuses once refuses again.
             if let failed { return failed }
         }
-        throw CoveyError(.unavailable, "no server answered \(key.question.name)", cause: cause)
+        throw CoveyError(.unavailable, "no upstream DNS server responded for \(key.question.name)", cause: cause)
     }
 
     private func ask(_ key: CacheKey, _ server: SocketEndpoint, _ limit: Duration) async throws -> DNSMessage {
@@ -117,7 +117,7 @@ package final class Forwarder: Sendable {
         // Connected: the kernel chooses a random port and lets nothing through that another sent.
         let socket = try DatagramSocket(try connectUDP(server), reactor: reactor)
         try socket.send(question.encoded(), to: nil)
-        return try await withDeadline(limit, "the answer of \(server)") {
+        return try await withDeadline(limit, "querying \(server)") {
             while true {
                 while let datagram = try socket.receive() {
                     if let answer = self.valid(datagram.bytes, for: question) { return answer }
@@ -129,14 +129,16 @@ package final class Forwarder: Sendable {
 
     private func byStream(_ question: DNSMessage, _ server: SocketEndpoint) async throws -> DNSMessage {
         let reactor = reactor
-        return try await withDeadline(patience.stream, "the answer of \(server) by TCP") {
+        return try await withDeadline(patience.stream, "querying \(server) over TCP") {
             let stream = try await ByteStream.connectTCP(server, reactor: reactor)
             defer { stream.shutdown() }
             try await stream.write(DNSFrame.make(question.encoded()))
             var frames = DNSFrame()
             while true {
                 let bytes = try await stream.read()
-                guard !bytes.isEmpty else { throw CoveyError(.unavailable, "\(server) closed before its answer") }
+                guard !bytes.isEmpty else {
+                    throw CoveyError(.unavailable, "\(server) closed the connection before responding")
+                }
                 frames.append(bytes)
                 while let message = frames.next() {
                     if let answer = self.valid(message, for: question) { return answer }

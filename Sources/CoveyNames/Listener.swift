@@ -104,7 +104,7 @@ struct Listener: Sendable {
         var frames = DNSFrame()
         do {
             while true {
-                let bytes = try await withDeadline(limits.idle, "the next question of \(peer)") {
+                let bytes = try await withDeadline(limits.idle, "waiting for the next query from \(peer)") {
                     try await stream.read(limit: Self.longestQuestion)
                 }
                 guard !bytes.isEmpty else { return }
@@ -116,7 +116,7 @@ struct Listener: Sendable {
                     case .answer(let bytes): answer = bytes
                     case .lookup(let lookup): answer = await responder.finish(lookup)
                     }
-                    try await withDeadline(limits.idle, "the answer to \(peer)") {
+                    try await withDeadline(limits.idle, "sending the response to \(peer)") {
                         try await stream.write(DNSFrame.make(answer))
                     }
                 }

@@ -61,7 +61,7 @@ package final class NamesServer: NameService {
             }
             problems.append(await text(endpoint, key, error))
         }
-        if let problem = upstreams.problem { problems.append("outside names are answered for nobody: \(problem)") }
+        if let problem = upstreams.problem { problems.append("external DNS names cannot be resolved: \(problem)") }
         return problems
     }
 
@@ -121,15 +121,15 @@ package final class NamesServer: NameService {
     private func text(_ endpoint: SocketEndpoint, _ key: ListenerKey, _ error: SystemError) async -> String {
         let whose: String
         switch key.place {
-        case .host: whose = "the host is answered no names"
+        case .host: whose = "DNS for VM names is unavailable on the host"
         case .network(let id):
             let network = networks.withLock { $0[id] }
-            whose = "machines of network \(network?.name ?? id.description) are answered no names"
+            whose = "DNS is unavailable on network \(network?.name ?? id.description)"
         }
         guard error.isErrno(EADDRINUSE) else { return "\(whose) on \(endpoint): \(error.reason)" }
         let owner = try? await pool.run { @Sendable in try SocketOwner.find(endpoint, key.transport) }
         guard let owner else { return "\(whose): another process listened on \(endpoint) (\(key.transport.rawValue))" }
-        return "\(whose): \(owner.text) listens on \(owner.endpoint) (\(key.transport.rawValue)); "
-            + "stop it, or have it listen on its own addresses alone"
+        return "\(whose): \(owner.text) listens on \(owner.endpoint) (\(key.transport.rawValue)); stop it, or "
+            + "bind it to its own addresses only"
     }
 }

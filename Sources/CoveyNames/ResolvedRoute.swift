@@ -72,10 +72,10 @@ package struct ResolvedRoute: Sendable {
         switch status() {
         case .installed: return
         case .notRunning:
-            throw CoveyError(.unsupported, "systemd-resolved does not run on this host", remedy: otherwise)
+            throw CoveyError(.unsupported, "systemd-resolved is not running on this host", remedy: otherwise)
         case .refused(let reason):
             throw CoveyError(
-                .unsupported, "systemd-resolved cannot route names of machines: \(reason)", remedy: otherwise)
+                .unsupported, "systemd-resolved cannot route VM names: \(reason)", remedy: otherwise)
         case .absent, .stale: break
         }
         try makeFolder(parentFolder(path), mode: 0o755)
@@ -104,10 +104,10 @@ package struct ResolvedRoute: Sendable {
     package var otherwise: String {
         let (address, port) = (endpoint.address.description, endpoint.port)
         return """
-            ask our listener for names below vm: dnsmasq has the line "server=/vm/\(address)#\(port)" (below \
-            /etc/dnsmasq.d, or /etc/NetworkManager/dnsmasq.d where NetworkManager runs it), unbound a stub-zone "vm" with \
-            stub-addr \(address)@\(port), and do-not-query-localhost off; a plain /etc/resolv.conf knows no routes: \
-            install systemd-resolved or dnsmasq, or ask by hand: dig -p \(port) @\(address) NAME.vm
+            forward the vm domain to Covey: for dnsmasq, add "server=/vm/\(address)#\(port)" under /etc/dnsmasq.d (or \
+            /etc/NetworkManager/dnsmasq.d); for unbound, add a stub-zone "vm" with stub-addr \(address)@\(port) and \
+            turn do-not-query-localhost off; a plain /etc/resolv.conf cannot route by domain, so install \
+            systemd-resolved or dnsmasq, or query directly: dig -p \(port) @\(address) NAME.vm
             """
     }
 
@@ -135,14 +135,14 @@ package struct ResolvedRoute: Sendable {
             files += ((try? listFolder(folder)) ?? []).filter { $0.hasSuffix(".conf") }.map { "\(folder)/\($0)" }
         }
         for file in files where names(servers: "DNS", in: file) {
-            return "\(file) names global servers, which it would take for equals of our listener"
+            return "\(file) sets global DNS servers, which it would use interchangeably with Covey's"
         }
         // Servers of links: those that were set over the bus, and those of systemd-networkd.
         let links = ["/run/systemd/resolve/netif": "SERVERS", "/run/systemd/netif/links": "DNS"]
         let anyLink = links.contains { folder, key in
             ((try? listFolder(root + folder)) ?? []).contains { names(servers: key, in: "\(root)\(folder)/\($0)") }
         }
-        return anyLink ? nil : "no link has servers of its own, so that all names would be asked of our listener"
+        return anyLink ? nil : "no interface has its own DNS servers, so all queries would go to Covey"
     }
 
     private func names(servers key: String, in path: String) -> Bool {

@@ -214,7 +214,7 @@ package final class Responder: Sendable {
         let (addresses, seconds) = answer.addressesOfQuestion
         guard !addresses.isEmpty else { return }
         do {
-            try await withDeadline(limits.listener, "the opening of \(name)") {
+            try await withDeadline(limits.listener, "allowing egress to \(name)") {
                 await listener.answers(name, to: key, addresses: addresses, timeToLive: .seconds(Int64(seconds)))
             }
         } catch {

@@ -44,7 +44,7 @@ package final class Upstreams: Sendable {
         case .file(let path):
             do {
                 servers = Self.servers(in: try readText(path)).map { SocketEndpoint($0, port: 53) }
-                if servers.isEmpty { problem = "\(path) names no server" }
+                if servers.isEmpty { problem = "\(path) lists no DNS server" }
             } catch {
                 servers = []
                 problem = String(describing: error)
@@ -86,7 +86,8 @@ package final class Upstreams: Sendable {
     package var problem: String? {
         state.withLock { state in
             if let problem = state.problem { return problem }
-            return state.servers.contains { !state.avoided.contains($0) } ? nil : "no server of the host is known"
+            return state.servers.contains { !state.avoided.contains($0) }
+                ? nil : "the host has no DNS server configured"
         }
     }
 

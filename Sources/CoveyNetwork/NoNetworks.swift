@@ -5,15 +5,15 @@ package struct NoNetworks: NetworkHost {
     private let reason: String
 
     /// A host that says why it carries nothing.
-    package init(_ reason: String = "this daemon was started without networks") { self.reason = reason }
+    package init(_ reason: String = "this daemon was started with networking disabled") { self.reason = reason }
 
     package func facts() async -> NetworkHostFacts { NetworkHostFacts(available: false, problems: [reason]) }
 
     package func apply(_ state: NetworkState) async throws -> [NetworkProblem] {
         if state == NetworkState() { return [] }
         throw CoveyError(
-            .unsupported, "this host cannot carry networks: \(reason)",
-            remedy: "create machines with --network none")
+            .unsupported, "networking is unavailable on this host: \(reason)",
+            remedy: "create VMs with --network none")
     }
 
     package func tap(_ key: InterfaceKey) async -> String? { nil }

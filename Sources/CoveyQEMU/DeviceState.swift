@@ -9,7 +9,7 @@ enum DeviceState {
     static let most = 64 << 20
     /// `QEVM` and the version 3.
     static let head: [UInt8] = [0x51, 0x45, 0x56, 0x4D, 0, 0, 0, 3]
-    private static let subject = "the machine's devices"
+    private static let subject = "the VM's device state"
 
     /// What stands after the head: the section's kind, and the machine's.
     static var kind: [UInt8] { [0x07] + number(7) + Array("microvm".utf8) }
@@ -18,11 +18,13 @@ enum DeviceState {
     /// description, be it of nothing. Blocks.
     static func sections(of file: SharedDescriptor) throws -> [UInt8] {
         let size = Int(try FileFacts(descriptor: file.raw).size)
-        guard (head.count...most).contains(size) else { throw CoveyError(.corrupt, "\(subject) take \(size) bytes") }
+        guard (head.count...most).contains(size) else {
+            throw CoveyError(.corrupt, "\(subject) has an invalid size of \(size) bytes")
+        }
         var state = [UInt8](repeating: 0, count: size)
         let got = try check("pread", subject) { pread(file.raw, &state, size, 0) }
         guard got == size, state.starts(with: head) else {
-            throw CoveyError(.corrupt, "\(subject) are not what QEMU writes of them")
+            throw CoveyError(.corrupt, "\(subject) is not in QEMU's format")
         }
         return state.dropFirst(head.count) + [0x06, 0, 0, 0, 0]
     }
@@ -34,7 +36,7 @@ enum DeviceState {
         let capabilities = [0x05] + text("configuration/capabilities") + number(1) + number(1) + text("x-ignore-shared")
         let state = head + kind + capabilities + sections
         let put = try check("pwrite", subject) { pwrite(file.raw, state, state.count, 0) }
-        guard put == state.count else { throw CoveyError(.exhausted, "\(subject) could not be written whole") }
+        guard put == state.count else { throw CoveyError(.exhausted, "\(subject) could not be written completely") }
     }
 
     /// A text after its length.

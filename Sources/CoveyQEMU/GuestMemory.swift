@@ -8,7 +8,7 @@ internal import Glibc
 /// proc(5), and the kernel's admin-guide/mm/pagemap.rst.
 struct GuestMemory: Sendable {
     static let pageSize = 4096
-    static let subject = "the machine's memory"
+    static let subject = "the VM's memory"
     /// What is read at once.
     private static let piece = 1 << 20
     /// Of so many pages is read at once whose they are.
@@ -84,7 +84,7 @@ struct GuestMemory: Sendable {
         guard seen == size else { throw Self.moved }
     }
 
-    private static var moved: CoveyError { CoveyError(.failure, "\(subject) is not where it was") }
+    private static var moved: CoveyError { CoveyError(.failure, "\(subject) is not mapped at the expected address") }
 
     /// Whether a page is neither a file's nor absent: bits 63 and 62 say that it is in memory or swapped out, 61 that it
     /// is a file's.

@@ -17,7 +17,7 @@ extension HostFacts {
                 accelerators: accelerators, live: [.disk, .diskLimit, .volumes])
         }
         switch override {
-        case .tcg: return facts([.tcg], "emulation only, as the operator chose")
+        case .tcg: return facts([.tcg], "emulation only, as configured by the operator")
         case .kvm where verdict == .usable: return facts([.kvm], nil)
         case .kvm where verdict.canBeForced(self):
             return facts([.kvm], "the operator forces KVM, although \(verdict.reason(self))")
@@ -41,10 +41,10 @@ extension HostFacts {
         switch (wanted, override) {
         case (.kvm, .tcg):
             throw CoveyError(
-                .unsupported, "KVM is turned off on this host by the operator", remedy: "use --accel tcg or auto")
+                .unsupported, "KVM is disabled on this host by the operator", remedy: "use --accel tcg or auto")
         case (.tcg, .kvm) where !possible.isEmpty:
             throw CoveyError(
-                .unsupported, "emulation is turned off on this host by the operator", remedy: "use --accel kvm or auto")
+                .unsupported, "emulation is disabled on this host by the operator", remedy: "use --accel kvm or auto")
         case (_, .kvm):
             throw CoveyError(
                 .unsupported, "the operator forces KVM, but \(verdict.reason(self))", remedy: verdict.remedy)
@@ -71,14 +71,14 @@ extension HostFacts {
         let install = "apt-get install qemu-system-x86"
         guard machine == Architecture.amd64.rawValue else {
             return Obstacle(
-                reason: "this host is \(machine); machines are \(Architecture.amd64.rawValue)",
+                reason: "this host is \(machine); VMs require \(Architecture.amd64.rawValue)",
                 remedy: "use an \(Architecture.amd64.rawValue) host")
         }
         switch qemu {
         case .missing: return Obstacle(reason: "qemu-system-x86_64 is not installed", remedy: install)
         case .broken(let text):
             return Obstacle(
-                reason: "qemu-system-x86_64 does not answer: \(text)", remedy: "install it anew: \(install)")
+                reason: "qemu-system-x86_64 does not respond: \(text)", remedy: "reinstall it: \(install)")
         case .answers(let abilities):
             let parts = abilities.version.split(separator: ".").map { Int($0) ?? 0 }
             let oldest = Self.oldestVersion.map(String.init).joined(separator: ".")

@@ -26,7 +26,7 @@ package struct HostFactsReader: Sendable {
 
     /// Reads everything; takes about 0.2 s.
     package func read() async -> HostFacts {
-        let device = await blocking(.failing("no thread")) { KVMDevice.probe() }
+        let device = await blocking(.failing("cannot start a thread")) { KVMDevice.probe() }
         let flag = await blocking(false) { Self.hasVirtualisationFlag(try readText("/proc/cpuinfo")) }
         return HostFacts(
             machine: Self.machine, hasVirtualisationFlag: flag, kvm: device, override: override, qemu: await askQEMU())
@@ -51,7 +51,7 @@ package struct HostFactsReader: Sendable {
             )
             let words = version.text.split(whereSeparator: \.isWhitespace)
             guard version.isSuccess, let at = words.firstIndex(of: "version"), words.index(after: at) < words.endIndex
-            else { return .broken("it does not say its version") }
+            else { return .broken("it does not report its version") }
             return .answers(
                 QEMUAbilities(
                     path: path, version: String(words[words.index(after: at)].prefix { $0.isNumber || $0 == "." }),
@@ -82,7 +82,7 @@ package struct HostFactsReader: Sendable {
         guard let path = QEMUBinary.find(binary) else { return .missing }
         let name = "probe-qemu-\(String(UInt64.random(in: .min ... .max), radix: 16))"
         do {
-            let answer = try await withDeadline(.seconds(30), "asking QEMU") { try await self.ask(path, name) }
+            let answer = try await withDeadline(.seconds(30), "querying QEMU") { try await self.ask(path, name) }
             try await end(name)
             return .answers(answer)
         } catch {
@@ -120,7 +120,7 @@ package struct HostFactsReader: Sendable {
     }
 
     private func end(_ name: String) async throws {
-        try await withDeadline(.seconds(10), "the end of \(name)") { [supervisor] in
+        try await withDeadline(.seconds(10), "waiting for \(name) to exit") { [supervisor] in
             do {
                 try await supervisor.kill(name)
                 _ = try await supervisor.waitForExit(name)

@@ -46,15 +46,15 @@ enum KVMVerdict: Hashable, Sendable, CaseIterable {
     func reason(_ facts: HostFacts) -> String {
         switch self {
         case .usable: return "KVM works"
-        case .absent: return "/dev/kvm does not exist, though the CPU shows virtualisation"
-        case .absentAndNoFlag: return "/dev/kvm does not exist and the CPU shows neither vmx nor svm"
-        case .forbidden: return "/dev/kvm may not be opened by the daemon"
+        case .absent: return "/dev/kvm does not exist, although the CPU supports virtualisation"
+        case .absentAndNoFlag: return "/dev/kvm does not exist and the CPU has neither vmx nor svm"
+        case .forbidden: return "the daemon has no permission to open /dev/kvm"
         case .useless:
-            return "/dev/kvm is there, but the CPU shows neither vmx nor svm, so a guest would not boot on it"
+            return "/dev/kvm exists, but the CPU has neither vmx nor svm, so a guest would not boot"
         case .failing:
-            guard case .failing(let text) = facts.kvm else { return "/dev/kvm makes no machine" }
-            return "/dev/kvm makes no machine: \(text)"
-        case .rootOnly: return "/dev/kvm may be opened by root alone, and machines do not run as root"
+            guard case .failing(let text) = facts.kvm else { return "/dev/kvm cannot create a VM" }
+            return "/dev/kvm cannot create a VM: \(text)"
+        case .rootOnly: return "only root can open /dev/kvm, and VMs do not run as root"
         case .notBuilt: return "this QEMU was built without KVM"
         }
     }
@@ -65,10 +65,10 @@ enum KVMVerdict: Hashable, Sendable, CaseIterable {
         case .usable: nil
         case .absent: "load the module: modprobe kvm_intel or modprobe kvm_amd"
         case .absentAndNoFlag, .useless:
-            "turn on virtualisation in the firmware, or nested virtualisation where this host is itself a machine"
-        case .forbidden: "run the daemon as root, and allow the device where it runs in a container"
-        case .failing: "look at dmesg for kvm; another hypervisor may hold the CPU"
-        case .rootOnly: "give it to a group: chgrp kvm /dev/kvm && chmod 0660 /dev/kvm"
+            "enable virtualisation in the firmware, or nested virtualisation if this host is a VM"
+        case .forbidden: "run the daemon as root; in a container, also allow the device"
+        case .failing: "check dmesg for kvm errors; another hypervisor may be using the CPU"
+        case .rootOnly: "grant a group access: chgrp kvm /dev/kvm && chmod 0660 /dev/kvm"
         case .notBuilt: "install the distribution's QEMU: apt-get install qemu-system-x86"
         }
     }

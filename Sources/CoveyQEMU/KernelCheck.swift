@@ -8,8 +8,8 @@ enum KernelCheck {
     /// What is wrong with an ELF kernel for x86-64, from the start of its file and its size; nil for nothing.
     /// Source: System V ABI, chapter 4 (ELF header) and 5 (program header).
     static func problem(_ head: [UInt8], size: Int64) -> String? {
-        guard head.starts(with: [0x7F, 0x45, 0x4C, 0x46]) else { return "it is no ELF file" }
-        guard head.count >= 64, head[4] == 2, head[5] == 1 else { return "it is no 64-bit little-endian ELF file" }
+        guard head.starts(with: [0x7F, 0x45, 0x4C, 0x46]) else { return "it is not an ELF file" }
+        guard head.count >= 64, head[4] == 2, head[5] == 1 else { return "it is not a 64-bit little-endian ELF file" }
         func number(_ offset: Int, _ bytes: Int) -> UInt64 {
             (0..<bytes).reduce(0) { $0 | UInt64(head[offset + $1]) << (8 * UInt64($1)) }
         }
@@ -21,7 +21,7 @@ enum KernelCheck {
         for index in 0..<Int(count) {
             let start = Int(table) + index * 56
             let (end, overflow) = number(start + 8, 8).addingReportingOverflow(number(start + 32, 8))
-            if overflow || end > UInt64(max(size, 0)) { return "it is cut off" }
+            if overflow || end > UInt64(max(size, 0)) { return "it is truncated" }
         }
         return nil
     }

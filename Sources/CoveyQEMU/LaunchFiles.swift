@@ -40,11 +40,11 @@ struct LaunchFiles: Sendable {
             do throws(SystemError) {
                 pass(try connectUnix(share.socket), number)
             } catch {
-                throw error.coveyError.with(context: "the folder \(share.folder.hostPath) is not served")
+                throw error.coveyError.with(context: "shared directory \(share.folder.hostPath) has no virtiofsd")
             }
         }
         if let path = plan.state?.path {
-            state = SharedDescriptor(try Self.open(path, "memory of the machine", .readOnly))
+            state = SharedDescriptor(try Self.open(path, "saved memory of the VM", .readOnly))
         }
         if let memory = plan.state?.memory {
             descriptors.append(PassedDescriptor(memory, as: numbers.memory))
@@ -79,7 +79,7 @@ struct LaunchFiles: Sendable {
         let may = information.st_uid == user ? S_IRUSR : information.st_gid == user ? S_IRGRP : S_IROTH
         guard information.st_mode & may != 0 else {
             throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the machine's user \(user)",
+                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
                 remedy: "chmod 0644 \(path)")
         }
         return file
@@ -98,8 +98,8 @@ struct LaunchFiles: Sendable {
         try check("pread", disk.path) { pread(descriptor, &head, 4, 0) }
         guard head == [0x51, 0x46, 0x49, 0xFB] else {
             throw CoveyError(
-                .corrupt, "the disk \(disk.path) is damaged: it is no qcow2 file",
-                remedy: "delete the machine and create it again")
+                .corrupt, "the disk \(disk.path) is damaged: it is not a qcow2 file",
+                remedy: "delete the VM and create it again")
         }
     }
 
@@ -125,7 +125,7 @@ struct LaunchFiles: Sendable {
                     .invalid, "the socket path \(path) is longer than \(longestSocketPath) bytes",
                     remedy: "give the daemon a shorter --root")
             }
-            throw error.coveyError.with(context: "a socket of the machine cannot be made")
+            throw error.coveyError.with(context: "cannot create a socket for the VM")
         }
     }
 
@@ -136,7 +136,7 @@ struct LaunchFiles: Sendable {
     }
 
     private static func exists(_ path: String) -> CoveyError {
-        CoveyError(.conflict, "\(path) exists: this run was started before", remedy: "destroy that run first")
+        CoveyError(.conflict, "\(path) exists: this run was already started", remedy: "destroy that run first")
     }
 
     private static func status(_ descriptor: Int32, _ path: String) throws(SystemError) -> stat {

@@ -20,8 +20,8 @@ package enum MemoryLeft {
         guard let left = try bytes(), left < wanted else { return }
         throw CoveyError(
             .exhausted,
-            "the host has \(left.rounded) of memory left for machines, and this one wants \(wanted.rounded)",
-            remedy: "stop other machines, or give this one less memory")
+            "the host has \(left.rounded) of memory available for VMs, but this one needs \(wanted.rounded)",
+            remedy: "stop other VMs, or give this one less memory")
     }
 
     /// A field of `/proc/meminfo`, which counts in KiB. Source: proc(5).

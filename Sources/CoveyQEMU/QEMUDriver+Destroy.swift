@@ -9,7 +9,8 @@ extension QEMUDriver {
             guard handle.process.pid == 0 || process.identity == handle.process else {
                 throw CoveyError(
                     .conflict,
-                    "\(handle.processName) is process \(process.identity.pid), not \(handle.process.pid) of the handle")
+                    "\(handle.processName) is process \(process.identity.pid), but its handle records "
+                        + "\(handle.process.pid)")
             }
             try await end(handle.processName)
         } else {
@@ -33,12 +34,12 @@ extension QEMUDriver {
             }
         }
         try await ignoringUnknown {
-            _ = try await withDeadline(deadlines.end, "the end of \(name) after its kill") { [supervisor] in
+            _ = try await withDeadline(deadlines.end, "waiting for \(name) to exit after SIGKILL") { [supervisor] in
                 try await supervisor.waitForExit(name)
             }
         }
         try await ignoringUnknown {
-            try await withDeadline(deadlines.supervisor, "forgetting \(name)") { [supervisor] in
+            try await withDeadline(deadlines.supervisor, "unregistering \(name)") { [supervisor] in
                 try await supervisor.forget(name)
             }
         }

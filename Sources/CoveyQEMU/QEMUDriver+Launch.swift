@@ -17,7 +17,7 @@ extension QEMUDriver {
             // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
             let failures = await Task { await undo.run() }.value
             var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "not undone: \($0)" }
+            error.causes += failures.map { "rollback failed: \($0)" }
             throw error
         }
     }
@@ -31,36 +31,36 @@ extension QEMUDriver {
     /// What a plan must not ask. Errors: ``ErrorCode/invalid``.
     static func check(_ plan: LaunchPlan) throws(CoveyError) {
         guard plan.accelerator != .auto else {
-            throw CoveyError(.invalid, "the plan of machine \(plan.name) names no accelerator")
+            throw CoveyError(.invalid, "the launch plan of vm \(plan.name) has no accelerator")
         }
         guard (1...255).contains(plan.cpus) else {
-            throw CoveyError(.invalid, "\(plan.cpus) CPUs cannot be had", remedy: "ask for 1 to 255")
+            throw CoveyError(.invalid, "\(plan.cpus) CPUs are not supported", remedy: "use 1 to 255")
         }
         guard plan.memory >= .mebibytes(32), plan.memory.bytes % (1 << 20) == 0 else {
             throw CoveyError(
-                .invalid, "\(plan.memory) of memory cannot be had", remedy: "ask for whole MiB, at least 32M")
+                .invalid, "\(plan.memory) of memory is not supported", remedy: "use whole MiB, at least 32M")
         }
         let devices = QEMUCommandLine.neededDevices(plan)
         guard devices <= mostDevices else {
             throw CoveyError(
-                .invalid, "machine \(plan.name) has \(devices) devices, and QEMU's microvm takes \(mostDevices)",
-                remedy: "give it fewer volumes, networks or shared folders")
+                .invalid, "vm \(plan.name) has \(devices) devices, but QEMU's microvm supports \(mostDevices)",
+                remedy: "give it fewer volumes, networks or shared directories")
         }
-        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM never runs as root") }
+        guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM must not run as root") }
         for disk in plan.disks where disk.serial.utf8.count > 20 {
             throw CoveyError(.invalid, "the serial \(disk.serial) is longer than 20 bytes")
         }
         let slots = plan.disks.compactMap(\.slot)
         guard plan.slots <= mostSlots, slots.allSatisfy({ $0 >= 0 && $0 < plan.slots }), Set(slots).count == slots.count
-        else { throw CoveyError(.invalid, "machine \(plan.name) has no such places for its disks") }
+        else { throw CoveyError(.invalid, "vm \(plan.name) has invalid hot-plug slots for its disks") }
         for disk in plan.disks where (disk.backing != nil || !disk.between.isEmpty) && disk.format != .qcow2 {
-            throw CoveyError(.invalid, "the raw disk \(disk.path) cannot stand on another file")
+            throw CoveyError(.invalid, "the raw disk \(disk.path) cannot have a backing file")
         }
         for interface in plan.interfaces {
             guard (68...65_535).contains(interface.mtu), interface.mac.isUnicast else {
                 throw CoveyError(
                     .invalid,
-                    "no interface can have the address \(interface.mac) with packets of \(interface.mtu) bytes")
+                    "invalid network interface: MAC address \(interface.mac), MTU \(interface.mtu)")
             }
         }
     }
@@ -139,22 +139,22 @@ extension QEMUDriver {
     private func failure(_ plan: LaunchPlan, _ end: ExitWatch.End, _ error: any Error) async -> CoveyError {
         let how =
             switch end.status {
-            case .exited(let status): "ended with status \(status)"
-            case .signalled(let signal): "was ended by signal \(signal)"
-            case nil: "ended"
+            case .exited(let status): "exited with status \(status)"
+            case .signalled(let signal): "was killed by signal \(signal)"
+            case nil: "exited"
             }
         let log: [UInt8]
         do { log = try await pool.run { try readFile(plan.errorLog, limit: 1 << 20) } } catch { log = [] }
         let text = Self.readable(String(decoding: log.suffix(4096), as: UTF8.self), plan)
         guard !text.isEmpty else {
-            return CoveyError(.failure, "QEMU \(how) before it answered", cause: error)
+            return CoveyError(.failure, "QEMU \(how) before it responded", cause: error)
         }
         if plan.state != nil {
-            return CoveyError(.corrupt, "QEMU cannot go on with the memory that was kept: it \(how): \(text)")
+            return CoveyError(.corrupt, "QEMU cannot restore the saved memory: it \(how): \(text)")
         }
         return CoveyError(
             .failure, "QEMU \(how): \(text)",
-            remedy: "covey doctor shows what this host lacks; a damaged kernel or image can be imported again")
+            remedy: "check the host with covey doctor; import the kernel or image again if it is damaged")
     }
 
     /// The last lines of a log, with the program's name and option taken off and descriptors shown as their files.

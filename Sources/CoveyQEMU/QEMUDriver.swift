@@ -83,7 +83,7 @@ package struct QEMUDriver: VMMDriver {
 
     /// The supervisor's word on a process; nil where it knows none of that name.
     func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "the guard's list of processes") { [supervisor] in
+        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
             try await supervisor.processes().first { $0.name == name }
         }
     }

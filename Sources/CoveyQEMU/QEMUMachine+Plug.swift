@@ -44,14 +44,14 @@ extension QEMUMachine: PluggingVMM {
             var problem = CoveyError.wrapping(error)
             // In a task of its own, awaited here, since the caller's may have been cancelled.
             let undone = await Task { try await self.close(slot) }.result
-            if case .failure(let failure) = undone { problem.causes.append("not undone: \(failure)") }
+            if case .failure(let failure) = undone { problem.causes.append("rollback failed: \(failure)") }
             throw problem
         }
     }
 
     package func unplug(slot: Int) async throws {
         let device = QEMUCommandLine.device(QEMUCommandLine.node(slot: slot))
-        try await withDeadline(Self.unplugLimit, "the guest to let go of the disk in place \(slot)") {
+        try await withDeadline(Self.unplugLimit, "waiting for the guest to release the disk in slot \(slot)") {
             let start = ContinuousClock.now
             var isAsked = false
             // Looked at and not listened for: a daemon that comes later has missed the event.
@@ -103,7 +103,7 @@ extension QEMUMachine: PluggingVMM {
     /// for a moment.
     private func close(_ slot: Int) async throws {
         let node = QEMUCommandLine.node(slot: slot)
-        try await withDeadline(.seconds(10), "the end of the disk in place \(slot)") {
+        try await withDeadline(.seconds(10), "removing the disk in slot \(slot)") {
             for name in [node, "\(node)-file"] {
                 while try await self.hasNode(name) {
                     do {

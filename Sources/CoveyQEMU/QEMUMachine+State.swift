@@ -20,7 +20,7 @@ extension QEMUMachine: TemplateVMM {
     private func write(
         to file: SharedDescriptor, devices own: SharedDescriptor?, within limit: Duration
     ) async throws -> GuestMemory {
-        try await withDeadline(limit, "writing the machine's memory") { [self] in
+        try await withDeadline(limit, "writing the VM's memory") { [self] in
             let memory = try await guestMemory()
             let devices = try await stop()
             return try await pool.run { cancellation in
@@ -39,7 +39,7 @@ extension QEMUMachine: TemplateVMM {
         devices file: SharedDescriptor, within limit: Duration, calm: @escaping @Sendable () async throws -> Void
     ) async throws -> (memory: SharedDescriptor, isCopy: Bool) {
         let process = handle.process.pid
-        return try await withDeadline(limit, "sharing the machine's memory") { [self] in
+        return try await withDeadline(limit, "sharing the VM's memory") { [self] in
             let memory = try await guestMemory()
             let copy = memory.isPrivate ? try await pool.run { try MemoryCopy(of: memory, process: process, $0) } : nil
             try await calm()
@@ -78,7 +78,7 @@ extension QMPClient {
         init(_ answer: JSONValue) {
             switch answer["status"]?.text {
             case "completed": self = .completed
-            case "failed": self = .failed(answer["error-desc"]?.text ?? "QEMU does not say why")
+            case "failed": self = .failed(answer["error-desc"]?.text ?? "QEMU reported no reason")
             case "cancelled": self = .failed("it was cancelled")
             case _: self = .under
             }
@@ -115,7 +115,7 @@ extension QMPClient {
         // In a task of its own, awaited here, since the caller's may have been cancelled.
         try await Task { _ = try await execute("remove-fd", .object(["fdset-id": .integer(set)])) }.value
         do { try saved.get() } catch let error as CoveyError where error.code == .failure {
-            throw CoveyError(.unsupported, "the machine's state cannot be written", cause: error)
+            throw CoveyError(.unsupported, "the VM's state cannot be written", cause: error)
         }
         return try await pool.run { try DeviceState.sections(of: file) }
     }
@@ -143,7 +143,7 @@ extension QMPClient {
 
     private func migrate(from uri: String, within limit: Duration) async throws {
         try await execute("migrate-incoming", .object(["uri": .string(uri)]), within: limit)
-        try await withDeadline(limit, "QEMU reading the machine's memory") { try await self.awaitMigration() }
+        try await withDeadline(limit, "loading the VM's memory into QEMU") { try await self.awaitMigration() }
     }
 
     /// Waits until a migration has ended; the caller has the deadline.
@@ -152,7 +152,7 @@ extension QMPClient {
         while true {
             switch Migration(try await execute("query-migrate")) {
             case .completed: return
-            case .failed(let why): throw CoveyError(.failure, "QEMU could not move the machine's memory: \(why)")
+            case .failed(let why): throw CoveyError(.failure, "QEMU could not transfer the VM's memory: \(why)")
             case .under: break
             }
             // QEMU says only on request how far it is: often at first, since a small guest is done within milliseconds.

@@ -60,9 +60,11 @@ struct QMPProtocol: Sendable {
         do {
             value = try JSONDecoder().decode(JSONValue.self, from: Data(line))
         } catch {
-            throw CoveyError(.corrupt, "QEMU sent what is no JSON")
+            throw CoveyError(.corrupt, "QEMU sent invalid JSON")
         }
-        guard case .object(let members) = value else { throw CoveyError(.corrupt, "QEMU sent what is no JSON object") }
+        guard case .object(let members) = value else {
+            throw CoveyError(.corrupt, "QEMU sent a message that is not a JSON object")
+        }
         if let greeting = members["QMP"] { return .greeting(version: version(greeting)) }
         if let event = members["event"]?.text { return .event(event, members["data"] ?? .null) }
         guard let id = members["id"]?.whole else { return .other }

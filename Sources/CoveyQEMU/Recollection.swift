@@ -35,7 +35,7 @@ extension QEMUDriver: RecollectingVMMDriver {
         case .known(let exit): status = exit
         case .unknown: status = nil
         case nil where process != nil:
-            throw CoveyError(.conflict, "\(handle.processName) runs")
+            throw CoveyError(.conflict, "\(handle.processName) is still running")
         case nil: status = nil
         }
         let path = Self.errorLog(handle)

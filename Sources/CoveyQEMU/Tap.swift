@@ -13,15 +13,17 @@ enum Tap {
         } catch {
             switch error.errno {
             case ENODEV:
-                throw CoveyError(.notFound, "the tap \(name) of the machine's network is gone", retryable: true)
+                throw CoveyError(.notFound, "the VM's tap device \(name) is gone", retryable: true)
             case EBUSY:
                 throw CoveyError(
-                    .conflict, "another program has the tap \(name) open", remedy: "ip tuntap show; end that program")
-            case EINVAL: throw CoveyError(.conflict, "\(name) is no tap: something else has its name")
+                    .conflict, "another process has the tap device \(name) open",
+                    remedy: "find that process with ip tuntap show, and stop it")
+            case EINVAL: throw CoveyError(.conflict, "\(name) exists but is not a tap device")
             case ENOENT, ENXIO:
                 throw CoveyError(
-                    .unsupported, "this host has no taps: there is no /dev/net/tun", remedy: "modprobe tun")
-            case _: throw error.coveyError.with(context: "the machine's network interface cannot be opened")
+                    .unsupported, "this host does not support tap devices: /dev/net/tun is missing",
+                    remedy: "modprobe tun")
+            case _: throw error.coveyError.with(context: "the VM's network interface cannot be opened")
             }
         }
     }

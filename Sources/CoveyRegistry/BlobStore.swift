@@ -86,7 +86,7 @@ final class BlobStore: Sendable {
                     try bytes.withUnsafeBytes { try file.append($0) }
                     try file.sync()
                 } catch let error as SystemError {
-                    throw FullDisk.explain(error, doing: "keeping \(digest)")
+                    throw FullDisk.explain(error, doing: "storing \(digest)")
                 }
             }
             try await publish(partial, digest)
@@ -124,7 +124,7 @@ final class BlobStore: Sendable {
         // A name of its own, of the form of all others, so that a sweep knows it.
         let name = hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max) })
         let path = "\(root)/partial/\(name)"
-        guard let own = ContentDigest(hex: name) else { throw CoveyError(.internalError, "a digest is not one") }
+        guard let own = ContentDigest(hex: name) else { throw CoveyError(.internalError, "invalid digest") }
         mark([own])
         defer { unmark([own]) }
         do {
@@ -133,13 +133,13 @@ final class BlobStore: Sendable {
                 try cancellation.check()
                 guard file.size + Int64(bytes.count) <= limit else {
                     throw CoveyError(
-                        .exhausted, "the archive's files are more than \(ByteCount(limit).rounded)",
+                        .exhausted, "the archive's files exceed \(ByteCount(limit).rounded)",
                         remedy: "use a smaller image", retryable: false)
                 }
                 try file.append(bytes)
             }
             try file.sync()
-            guard let digest = file.digest() else { throw CoveyError(.internalError, "a digest is not one") }
+            guard let digest = file.digest() else { throw CoveyError(.internalError, "invalid digest") }
             mark([digest])
             try check("rename", path) { rename(path, self.path(digest)) }
             return (digest, file.size)

@@ -39,7 +39,7 @@ package struct CredentialFolder: Sendable {
             && token.utf8.allSatisfy { byte in
                 (48...57).contains(byte) || (97...122).contains(byte)
             }
-        guard valid else { throw CoveyError(.internalError, "a token is not of letters and digits") }
+        guard valid else { throw CoveyError(.internalError, "a token must contain only letters and digits") }
         return "\(path)/\(token)"
     }
 }

@@ -83,12 +83,12 @@ struct ImageArchive {
             let path = ImageArchive.key(entry.path)
             switch entry.kind {
             case .file:
-                guard files.count < ImageArchive.mostFiles else { throw corrupt("holds too many files") }
+                guard files.count < ImageArchive.mostFiles else { throw corrupt("contains too many files") }
                 let blob = try blobs.take(limit: left, cancellation) { add in
                     guard entry.size > 0 else { return }
                     var end: Int64 = 0
                     try archive.content { offset, bytes in
-                        guard offset == end else { throw corrupt("has a file with holes") }
+                        guard offset == end else { throw corrupt("has a sparse file") }
                         end += Int64(bytes.count)
                         try add(bytes)
                         progress(archive.consumed)
@@ -108,7 +108,7 @@ struct ImageArchive {
     func image(_ platform: Platform) throws -> Found {
         if files[ImageArchive.layoutIndex] != nil { return try layout(platform) }
         if files[ImageArchive.savedIndex] != nil { return try saved() }
-        throw corrupt("holds no image")
+        throw corrupt("contains no image")
     }
 
     private func layout(_ platform: Platform) throws -> Found {
@@ -133,7 +133,7 @@ struct ImageArchive {
                 chosen = try Manifest.choose(platform, from: entries)
             }
         }
-        throw corrupt("has an index within an index")
+        throw corrupt("has a nested index")
     }
 
     private func saved() throws -> Found {
@@ -141,7 +141,7 @@ struct ImageArchive {
         let images = try decode([SavedImage].self, bytes, ImageArchive.savedIndex)
         guard let image = images.first, images.count == 1 else {
             throw CoveyError(
-                .unsupported, "\(name) holds \(images.count) images", remedy: "save one image into each archive")
+                .unsupported, "\(name) contains \(images.count) images", remedy: "save one image into each archive")
         }
         guard image.layers.count <= Manifest.longestList else { throw corrupt("lists too many layers") }
         func descriptor(_ path: String, _ type: String) throws -> Descriptor {
@@ -170,7 +170,7 @@ struct ImageArchive {
         let path = "blobs/sha256/\(part.digest.hex)"
         guard let file = find(path) else { throw corrupt("lacks \(part.digest.name)") }
         guard file.digest == part.digest, file.size == part.size else {
-            throw corrupt("has other bytes than \(part.digest) under its name")
+            throw corrupt("has a blob that does not match its digest \(part.digest)")
         }
     }
 
@@ -192,7 +192,7 @@ struct ImageArchive {
     }
 
     private func corrupt(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "\(name) \(why)", remedy: "make it again: skopeo copy … oci-archive:FILE, or docker save")
+        CoveyError(.corrupt, "\(name) \(why)", remedy: "recreate it: skopeo copy … oci-archive:FILE, or docker save")
     }
 
     /// A path without `.` and leading `/`.

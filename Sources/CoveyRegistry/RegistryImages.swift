@@ -113,7 +113,7 @@ package struct RegistryImages: LayeredImages {
             total = sum
             guard !overflow, total <= settings.limits.download.bytes else {
                 throw CoveyError(
-                    .exhausted, "the image's layers are more than \(settings.limits.download.rounded)",
+                    .exhausted, "the image's layers exceed \(settings.limits.download.rounded)",
                     remedy: "use a smaller image", retryable: false)
             }
         }

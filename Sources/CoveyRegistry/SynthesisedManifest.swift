@@ -24,7 +24,7 @@ struct SynthesisedManifest: Encodable {
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         let bytes = Array(try encoder.encode(self))
         guard let digest = ContentDigest(hex: hexadecimal(SHA256.hash(data: bytes))) else {
-            throw CoveyError(.internalError, "a digest is not one")
+            throw CoveyError(.internalError, "invalid digest")
         }
         return FoundManifest(manifest: manifest, digest: digest, bytes: bytes)
     }

@@ -69,7 +69,7 @@ struct DeviceMapper: ~Copyable {
         guard error.isErrno(EINVAL) else { throw error }
         let types = targets.map(\.type).joined(separator: " and ")
         throw CoveyError(
-            .unsupported, "the host's kernel took no \(types) device", remedy: "modprobe dm-snapshot", cause: error)
+            .unsupported, "the host's kernel rejected a \(types) device", remedy: "modprobe dm-snapshot", cause: error)
     }
 
     /// Removes a device; idempotent. Waits a little for those who only look at it, as udev does.

@@ -72,7 +72,7 @@ package struct DiskProbe: Sendable {
         case .auto:
             guard let first = facts.firstIndex(where: \.available) else {
                 throw CoveyError(
-                    .failure, "no root disk can be made in \(machines): \(facts.last?.reason ?? "unknown reason")")
+                    .failure, "cannot create root disks in \(machines): \(facts.last?.reason ?? "unknown reason")")
             }
             facts[first].chosen = true
         case .only(let wanted):

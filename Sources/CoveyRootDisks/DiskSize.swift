@@ -17,11 +17,11 @@ struct DiskSize {
             let least = ByteCount(((image.size.bytes + (1 << 20) - 1) >> 20) << 20)
             throw CoveyError(
                 .invalid, "a disk of \(wanted.rounded) cannot hold the image's \(image.size.rounded)",
-                remedy: "ask for at least \(least), or leave the size out")
+                remedy: "use at least \(least), or omit the size")
         }
         guard wanted <= DiskSize.largest, wanted.bytes > 0 else {
             throw CoveyError(
-                .invalid, "a disk of \(wanted.rounded) is too large", remedy: "ask for at most \(DiskSize.largest)")
+                .invalid, "a disk of \(wanted.rounded) is too large", remedy: "use at most \(DiskSize.largest)")
         }
         bytes = (wanted.bytes + 511) / 512 * 512
     }
@@ -35,13 +35,13 @@ struct DiskSize {
         let wanted = try DiskSize(size, over: image).bytes
         guard wanted >= present else {
             throw CoveyError(
-                .conflict, "there is a disk of \(ByteCount(present).rounded) already, larger than \(size.rounded)",
-                remedy: "disks can grow, not shrink: ask for \(ByteCount(present)) or more")
+                .conflict, "the disk is already \(ByteCount(present).rounded), larger than \(size.rounded)",
+                remedy: "disks can grow, not shrink: use \(ByteCount(present)) or more")
         }
         return wanted == present ? nil : wanted
     }
 
     /// What is at the path is not the disk that was asked for.
     static let otherDisk = CoveyError(
-        .conflict, "there is another disk already", remedy: "delete the machine that it belongs to")
+        .conflict, "a different disk already exists at this path", remedy: "delete the VM that it belongs to")
 }

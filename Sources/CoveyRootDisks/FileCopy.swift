@@ -47,9 +47,9 @@ package enum FileCopy {
     private static func refusal(_ error: SystemError) -> any Error {
         switch error.errno {
         case EXDEV:
-            CoveyError(.unsupported, "image and disk lie on different file systems", remedy: FileCopy.remedy)
+            CoveyError(.unsupported, "the image and the disk are on different file systems", remedy: FileCopy.remedy)
         case EOPNOTSUPP, ENOTTY, EINVAL, ENOSYS:
-            CoveyError(.unsupported, "the file system cannot share blocks between files", remedy: FileCopy.remedy)
+            CoveyError(.unsupported, "the file system does not support reflinks", remedy: FileCopy.remedy)
         case _: error
         }
     }

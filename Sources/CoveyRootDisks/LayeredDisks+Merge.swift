@@ -67,7 +67,7 @@ extension RootDisks {
     package func depth(at path: String) async throws -> Int { try await layered.needed(at: path)?.layers.count ?? 0 }
 
     package func mergeLayers(at path: String, from layer: String) async throws {
-        guard let merger else { throw CoveyError(.unsupported, "nothing merges layers of root disks here") }
+        guard let merger else { throw CoveyError(.unsupported, "this daemon does not support merging disk layers") }
         guard let stack = try await layered.needed(at: path) else { return }
         let layers = stack.layers.drop { $0.name != layer }
         guard layers.count > 2, let newest = layers.first, let oldest = layers.last else { return }

@@ -67,7 +67,7 @@ struct LayeredDisks: Sendable {
         let list = list(path)
         guard fileExists(list) else { return nil }
         guard let stack = Stack(try readText(list)) else {
-            throw CoveyError(.corrupt, "\(list) cannot be read", remedy: "delete the machine and create it again")
+            throw CoveyError(.corrupt, "\(list) cannot be read", remedy: "delete the VM and create it again")
         }
         return stack
     }
@@ -94,7 +94,7 @@ struct LayeredDisks: Sendable {
                 throw DiskSize.otherDisk
             }
             guard let present = try OverlayDisks.present(stack.own, over: below.path, ofAtLeast: image.size) else {
-                throw CoveyError(.corrupt, "\(stack.own) is missing", remedy: "delete the machine and create it again")
+                throw CoveyError(.corrupt, "\(stack.own) is missing", remedy: "delete the VM and create it again")
             }
             if let growth = try DiskSize.growth(from: present.size.bytes, to: size, over: image) {
                 try OverlayDisks.grow(stack.own, present, to: growth)
@@ -226,19 +226,19 @@ extension RootDisks: LayeringDiskStore {
 
     private static var notLayered: CoveyError {
         CoveyError(
-            .unsupported, "a root disk by device-mapper cannot be shared",
-            remedy: "set disk.strategy to qcow2 or reflink, and make the machine again")
+            .unsupported, "a device-mapper root disk cannot be shared",
+            remedy: "set disk.strategy to qcow2 or reflink, and recreate the VM")
     }
 
     package func share(_ source: String, with path: String, over image: StoredImage) async throws {
         do { try await layered.share(source, with: path, over: image) } catch {
-            throw CoveyError.wrapping(error, "root disk \(path) cannot be made")
+            throw CoveyError.wrapping(error, "root disk \(path) cannot be created")
         }
     }
 
     package func adopt(_ file: String, at path: String, as layer: String) async throws {
         do { try await layered.adopt(file, at: path, as: layer) } catch {
-            throw CoveyError.wrapping(error, "root disk \(path) cannot be made")
+            throw CoveyError.wrapping(error, "root disk \(path) cannot be created")
         }
     }
 

@@ -92,7 +92,7 @@ package struct OverlayDisks: RootDiskStore {
         guard let bytes = overlay.grownHeader(size: ByteCount(size)) else {
             throw CoveyError(
                 .unsupported, "it cannot grow from \(overlay.size.rounded) to \(ByteCount(size).rounded)",
-                remedy: "make a new machine with a disk of that size")
+                remedy: "create a new VM with a disk of that size")
         }
         let file = try openFile(path, [.readWrite, .noFollow])
         // What lies behind the table is no entry: where QEMU has moved it, that may be anything.

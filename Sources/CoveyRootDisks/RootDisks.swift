@@ -45,7 +45,7 @@ package struct RootDisks: MachineDiskStore {
             }
             return try await store(strategy).create(at: path, over: image, size: size)
         } catch {
-            throw CoveyError.wrapping(error, "root disk \(path) (\(strategy.rawValue)) cannot be made")
+            throw CoveyError.wrapping(error, "root disk \(path) (\(strategy.rawValue)) cannot be created")
         }
     }
 
@@ -67,7 +67,7 @@ package struct RootDisks: MachineDiskStore {
             if strategy == .qcow2 { return try await overlay.create(at: path, over: image, size: size, patch: patch) }
             return try await createRaw(at: path, over: image, size: size, in: store(strategy), patch)
         } catch {
-            throw CoveyError.wrapping(error, "root disk \(path) (\(strategy.rawValue)) cannot be made")
+            throw CoveyError.wrapping(error, "root disk \(path) (\(strategy.rawValue)) cannot be created")
         }
     }
 
@@ -119,7 +119,7 @@ package struct RootDisks: MachineDiskStore {
         do {
             try await mapped.release(at: path)
         } catch {
-            throw CoveyError.wrapping(error, "root disk \(path) cannot be let go of")
+            throw CoveyError.wrapping(error, "root disk \(path) cannot be released")
         }
     }
 

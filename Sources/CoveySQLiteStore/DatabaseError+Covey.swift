@@ -15,9 +15,9 @@ extension DatabaseError {
         case .SQLITE_READONLY: StoreFile.readOnly(text)
         case .SQLITE_CORRUPT, .SQLITE_NOTADB: StoreFile.damaged(path, message ?? resultCode.description)
         case .SQLITE_IOERR where writing:
-            CoveyError(.outcomeUnknown, text, remedy: "look at the disk; the daemon goes on by itself")
+            CoveyError(.outcomeUnknown, text, remedy: "check the disk; the daemon recovers automatically")
         case .SQLITE_IOERR, .SQLITE_CANTOPEN, .SQLITE_BUSY, .SQLITE_LOCKED:
-            CoveyError(.unavailable, text, remedy: "look at the disk and at who else opens the file")
+            CoveyError(.unavailable, text, remedy: "check the disk, and whether another process has the file open")
         case .SQLITE_PERM, .SQLITE_AUTH:
             CoveyError(.denied, text, remedy: "give the daemon's user access to its --root")
         case .SQLITE_NOMEM: CoveyError(.exhausted, text, remedy: "give the daemon more memory", retryable: true)

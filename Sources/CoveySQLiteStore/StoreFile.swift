@@ -81,15 +81,15 @@ enum StoreFile {
             if application == 0 && layout == 0 && tables == 0 { return true }
             guard application == applicationID else {
                 throw CoveyError(
-                    .corrupt, "\(path) is no store of Covey", remedy: "move it away, or give another --root")
+                    .corrupt, "\(path) is not a Covey store", remedy: "move it away, or use another --root")
             }
             guard layout <= StoreFile.layout else {
                 throw CoveyError(
-                    .unsupported, "the store \(path) has layout \(layout), this program knows \(StoreFile.layout)",
+                    .unsupported, "the store \(path) has layout \(layout), but this Covey supports \(StoreFile.layout)",
                     remedy: "install the newer Covey that wrote it; nothing was changed")
             }
             let report = try String.fetchOne(db, sql: "PRAGMA quick_check(1)")
-            guard report == "ok" else { throw damaged(path, report ?? "no answer") }
+            guard report == "ok" else { throw damaged(path, report ?? "no result") }
             return false
         }
     }
@@ -151,20 +151,20 @@ enum StoreFile {
         case ENOSPC, EDQUOT: StoreFile.full(text)
         case EROFS: StoreFile.readOnly(text)
         case EACCES, EPERM: CoveyError(.denied, text, remedy: "give the daemon's user access to its --root")
-        case ENOENT: CoveyError(.notFound, text, remedy: "make the folder first")
+        case ENOENT: CoveyError(.notFound, text, remedy: "create the directory first")
         case _: CoveyError(.failure, text)
         }
     }
 
     static func full(_ text: String) -> CoveyError {
         CoveyError(
-            .exhausted, text, remedy: "free space on the file system of the store; the daemon goes on by itself",
+            .exhausted, text, remedy: "free space on the file system of the store; the daemon recovers automatically",
             retryable: true)
     }
 
     static func readOnly(_ text: String) -> CoveyError {
         CoveyError(
-            .unavailable, text, remedy: "make the file system of the store writable; the daemon goes on by itself")
+            .unavailable, text, remedy: "make the file system of the store writable; the daemon recovers automatically")
     }
 
     static func damaged(_ path: String, _ text: String) -> CoveyError {

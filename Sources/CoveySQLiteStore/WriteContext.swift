@@ -39,7 +39,7 @@ struct WriteContext: TransactionTarget {
     init(_ db: Database) throws {
         self.db = db
         let row = try Row.fetchOne(db.cachedStatement(sql: "SELECT revision FROM state"))
-        guard let row else { throw CoveyError(.corrupt, "the store has lost its revision") }
+        guard let row else { throw CoveyError(.corrupt, "the store's revision is missing") }
         revision = Revision(row[0])
     }
 
@@ -124,7 +124,7 @@ extension Database {
     /// The newest revision, and the one up to which history is gone.
     func revisions() throws -> (newest: Revision, compacted: Revision) {
         guard let row = try Row.fetchOne(cachedStatement(sql: "SELECT revision, compacted FROM state")) else {
-            throw CoveyError(.corrupt, "the store has lost its revision")
+            throw CoveyError(.corrupt, "the store's revision is missing")
         }
         return (Revision(row[0]), Revision(row[1]))
     }

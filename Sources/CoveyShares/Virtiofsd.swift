@@ -41,12 +41,12 @@ package struct Virtiofsd: FolderServer {
     package func serve(_ plan: SharePlan) async throws {
         guard let program = Virtiofsd.find(programs) else {
             throw CoveyError(
-                .unsupported, "virtiofsd is not installed, so no folder can be shared",
+                .unsupported, "virtiofsd is not installed, so no directory can be shared",
                 remedy: Virtiofsd.installHint)
         }
         let folder = plan.folder
         guard folder.uid != .max, folder.gid != .max else {
-            throw CoveyError(.internalError, "nobody's rights are known for the folder \(folder.hostPath)")
+            throw CoveyError(.internalError, "no owner is recorded for shared directory \(folder.hostPath)")
         }
         let flavor = try await pool.run { @Sendable () throws in
             VirtiofsdFlavor(versionOutput: try ProgramOutput(of: [program, "--version"]).text)

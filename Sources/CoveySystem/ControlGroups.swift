@@ -71,7 +71,7 @@ package struct ControlGroups: Sendable {
                     mount, membership, name, earlierBase: earlierBase, ownsProcess: ownsProcess)
                 missing.subtract(unified.controllers)
                 found.append(unified)
-            } catch { sentences.append("control groups of version 2 cannot be used here: \(error)") }
+            } catch { sentences.append("cgroup v2 is unavailable: \(error)") }
         }
         for mount in mounts where mount.version == 1 {
             let useful = mount.controllers.intersection(missing)
@@ -82,13 +82,13 @@ package struct ControlGroups: Sendable {
                 found.append(
                     Hierarchy(
                         version: 1, base: mount.path, folder: "\(mount.path)/\(name)", controllers: useful))
-            } catch { sentences.append("control groups of version 1 cannot be used here: \(error)") }
+            } catch { sentences.append("cgroup v1 is unavailable: \(error)") }
         }
         hierarchies = found
         for controller in ControlGroupController.allCases where missing.contains(controller) {
-            sentences.append("\(controller.subject) cannot be limited: this host offers no control group for it")
+            sentences.append("\(controller.subject) cannot be limited: this host has no cgroup controller for it")
         }
-        if found.isEmpty { sentences.append("processes that a program leaves behind cannot be found and ended") }
+        if found.isEmpty { sentences.append("orphaned child processes cannot be found and killed") }
         limitations = sentences
     }
 
@@ -134,7 +134,7 @@ package struct ControlGroups: Sendable {
     /// Makes a group with its limits. Errors: `EBUSY` where something lives in a group of this name.
     /// Returns a sentence for each limit that could not be set.
     package func make(_ name: String, limits: ControlGroupLimits) throws(SystemError) -> [String] {
-        guard try remove(name) else { throw SystemError("rmdir", "control group \(name)", errno: EBUSY) }
+        guard try remove(name) else { throw SystemError("rmdir", "cgroup \(name)", errno: EBUSY) }
         var refused: [String] = []
         for hierarchy in hierarchies {
             let group = "\(hierarchy.folder)/\(name)"
@@ -245,7 +245,7 @@ extension ControlGroupController {
         switch self {
         case .memory: "memory"
         case .pids: "the number of processes"
-        case .cpu: "processor time"
+        case .cpu: "CPU time"
         }
     }
 }

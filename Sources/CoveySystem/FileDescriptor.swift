@@ -94,14 +94,14 @@ package struct DescriptorPair: ~Copyable, Sendable {
 
     /// Takes one end: of a pipe the one that is read from. To be called once.
     package mutating func takeFirst() -> FileDescriptor {
-        precondition(left >= 0, "the first descriptor was taken before")
+        precondition(left >= 0, "the first descriptor was already taken")
         defer { left = -1 }
         return FileDescriptor(owning: left)
     }
 
     /// Takes the other end: of a pipe the one that is written to. To be called once.
     package mutating func takeSecond() -> FileDescriptor {
-        precondition(right >= 0, "the second descriptor was taken before")
+        precondition(right >= 0, "the second descriptor was already taken")
         defer { right = -1 }
         return FileDescriptor(owning: right)
     }

@@ -50,6 +50,6 @@ package struct HybridVsock: Hashable, Sendable {
             line.append(byte)
         }
         stream.shutdown()
-        throw CoveyError(.unavailable, "nobody in the guest listens on vsock port \(port)")
+        throw CoveyError(.unavailable, "the guest is not listening on vsock port \(port)")
     }
 }

@@ -4,12 +4,12 @@ internal import Glibc
 
 extension SpawnPlan {
     /// The call of an error of ``start()`` where the rights do not reach the folder, or it is none.
-    package static let openingFolder = "open folder"
+    package static let openingFolder = "open directory"
     /// The call of an error of ``start()`` where the folder cannot be put where the process is to see it.
-    package static let mountingFolder = "mount folder"
+    package static let mountingFolder = "mount directory"
 
     /// The call of an error of ``start()`` where the host makes no user namespace.
-    package static let makingNamespace = "make user namespace"
+    package static let makingNamespace = "create user namespace"
 
     /// A user namespace with just a folder's ids.
     static func makeNamespace(_ folder: ServedFolder) throws(SystemError) -> Int32 {

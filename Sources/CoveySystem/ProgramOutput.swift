@@ -34,7 +34,7 @@ package struct ProgramOutput: Hashable, Sendable {
             let left = Int32(clamping: max(0, ContinuousClock.now.duration(to: end).wholeMilliseconds))
             guard try check("poll", name, { poll(&waits, 2, left) }) > 0 else {
                 try process.kill()
-                throw SystemError("waiting for its end", name, errno: ETIMEDOUT)
+                throw SystemError("waiting for", name, errno: ETIMEDOUT)
             }
             if waits[0].revents != 0 {
                 let part = try readSome(reading.raw) ?? []

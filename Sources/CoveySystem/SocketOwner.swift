@@ -12,7 +12,7 @@ package struct SocketOwner: Hashable, Sendable {
 
     /// `dnsmasq (pid 12)`, or that nobody can be seen.
     package var text: String {
-        guard let pid else { return "a process that cannot be seen" }
+        guard let pid else { return "an unknown process" }
         return "\(program ?? "a process") (pid \(pid))"
     }
 

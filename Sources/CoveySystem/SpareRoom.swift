@@ -20,6 +20,6 @@ package func requireRoom(forCopyOf files: [String], in folder: String, _ what: S
     guard free - bytes < reserve.bytes else { return bytes }
     throw CoveyError(
         .exhausted,
-        "\(what) takes \(ByteCount(bytes).rounded) of \(folder), where \(ByteCount(free).rounded) are free",
+        "\(what) needs \(ByteCount(bytes).rounded) in \(folder), but only \(ByteCount(free).rounded) are free",
         remedy: "free space on that file system")
 }

@@ -46,7 +46,7 @@ package struct SystemError: Error, Hashable, Sendable, CustomStringConvertible {
     private var remedy: String? {
         switch errno {
         case ENOSPC, EDQUOT: "free space on that file system, or give the daemon another --root"
-        case EROFS: "make the file system writable again; the daemon goes on by itself"
+        case EROFS: "make the file system writable again; the daemon recovers automatically"
         case EMFILE, ENFILE: "raise the limit on open files (LimitNOFILE)"
         default: nil
         }

@@ -21,7 +21,7 @@ package func startThread(named name: String, _ body: @escaping @Sendable () -> V
             Unmanaged<Box>.fromOpaque(argument).takeRetainedValue().body()
             return nil
         }, box.toOpaque())
-    precondition(result == 0, "no thread could be started: \(result)")
+    precondition(result == 0, "cannot start a thread: \(result)")
     covey_name_thread(thread, name)
 }
 

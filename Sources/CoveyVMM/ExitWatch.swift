@@ -28,7 +28,9 @@ package final class ExitWatch: Sendable {
 
     /// The end, where it comes within a time.
     package func end(within limit: Duration) async -> End? {
-        do { return try await withDeadline(limit, "the end of the VMM") { await self.end() } } catch { return nil }
+        do { return try await withDeadline(limit, "waiting for the VMM to exit") { await self.end() } } catch {
+            return nil
+        }
     }
 
     /// Ends the watch at once, also where the supervisor ignores it.

@@ -41,10 +41,10 @@ package struct HTTPReader: Sendable {
         while true {
             if head == nil {
                 guard let end = endOfHead() else {
-                    guard buffer.count <= Self.longestHead else { throw Self.corrupt("a head that does not end") }
+                    guard buffer.count <= Self.longestHead else { throw Self.corrupt("unterminated header") }
                     return messages
                 }
-                guard end <= Self.longestHead else { throw Self.corrupt("a head that is too long") }
+                guard end <= Self.longestHead else { throw Self.corrupt("header too long") }
                 head = try Self.parse(buffer[..<end])
                 buffer.removeFirst(end)
                 searched = 0
@@ -73,21 +73,21 @@ package struct HTTPReader: Sendable {
     private static func parse(_ bytes: ArraySlice<UInt8>) throws(CoveyError) -> Head {
         // Swift holds \r\n for one character.
         var lines = String(decoding: bytes, as: UTF8.self).split(separator: "\r\n")
-        guard !lines.isEmpty else { throw corrupt("an empty head") }
+        guard !lines.isEmpty else { throw corrupt("empty header") }
         let first = lines.removeFirst()
         guard first.split(separator: " ").count >= 2, first.contains("HTTP/1.") else {
-            throw corrupt("no HTTP/1.1: \(first.prefix(80))")
+            throw corrupt("not HTTP/1.1: \(first.prefix(80))")
         }
         var length: Int?
         for line in lines {
-            guard let colon = line.firstIndex(of: ":") else { throw corrupt("a field without a colon") }
+            guard let colon = line.firstIndex(of: ":") else { throw corrupt("header field without a colon") }
             let name = line[..<colon].lowercased()
             let value = line[line.index(after: colon)...].drop { $0 == " " || $0 == "\t" }
-            if name == "transfer-encoding" { throw corrupt("a body in an encoding (\(value.prefix(40)))") }
+            if name == "transfer-encoding" { throw corrupt("unsupported transfer encoding (\(value.prefix(40)))") }
             guard name == "content-length" else { continue }
             let digits = value.prefix { $0 != " " && $0 != "\t" }
             guard let number = Int(digits), digits.allSatisfy(\.isNumber), length ?? number == number else {
-                throw corrupt("a body of no length (\(value.prefix(40)))")
+                throw corrupt("invalid content length (\(value.prefix(40)))")
             }
             guard number <= longestBody else { throw corrupt("a body of \(number) bytes") }
             length = number
@@ -95,5 +95,5 @@ package struct HTTPReader: Sendable {
         return Head(first: String(first), length: length ?? 0)
     }
 
-    private static func corrupt(_ what: String) -> CoveyError { CoveyError(.corrupt, "\(what) came over HTTP") }
+    private static func corrupt(_ what: String) -> CoveyError { CoveyError(.corrupt, "invalid HTTP message: \(what)") }
 }

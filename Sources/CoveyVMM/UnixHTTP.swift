@@ -36,7 +36,8 @@ package struct UnixHTTPClient: Sendable {
         _ method: String, _ path: String, body: [UInt8]?, passing descriptor: SharedDescriptor?, within limit: Duration
     ) async throws -> (status: Int, body: [UInt8]) {
         let request = Self.request(method, path, body: body)
-        let answer = try await withDeadline(limit, "the answer to \(method) \(path)") { [socket, reactor] in
+        let answer = try await withDeadline(limit, "waiting for the response to \(method) \(path)") {
+            [socket, reactor] in
             do {
                 let stream = try await ByteStream.connect(to: socket, reactor: reactor)
                 defer { stream.shutdown() }
@@ -50,11 +51,11 @@ package struct UnixHTTPClient: Sendable {
                     let bytes = try await stream.read()
                     if let answer = try reading.receive(bytes) { return answer }
                     if bytes.isEmpty {
-                        throw CoveyError(.unavailable, "\(socket) was closed before it answered \(method) \(path)")
+                        throw CoveyError(.unavailable, "\(socket) was closed before it responded to \(method) \(path)")
                     }
                 }
             } catch let error as SystemError {
-                throw CoveyError(.unavailable, "\(socket) cannot be asked", cause: error)
+                throw CoveyError(.unavailable, "the request to \(socket) failed", cause: error)
             }
         }
         return (answer.status, answer.body)
@@ -90,7 +91,7 @@ struct HTTPAnswer: Hashable, Sendable {
             while head == nil {
                 guard let end = HTTPAnswer.headEnd(bytes) else {
                     guard bytes.count <= HTTPAnswer.longestHead else {
-                        throw HTTPAnswer.corrupt("no end of its fields")
+                        throw HTTPAnswer.corrupt("unterminated header")
                     }
                     return nil
                 }
@@ -108,7 +109,7 @@ struct HTTPAnswer: Hashable, Sendable {
     }
 
     private static func corrupt(_ what: String) -> CoveyError {
-        CoveyError(.corrupt, "what came is no answer of HTTP: \(what)")
+        CoveyError(.corrupt, "invalid HTTP response: \(what)")
     }
 
     private static func headEnd(_ bytes: [UInt8]) -> Int? {
@@ -126,14 +127,14 @@ struct HTTPAnswer: Hashable, Sendable {
         else { throw corrupt("no status line") }
         var length = 0
         for line in lines.dropFirst() {
-            guard let colon = line.firstIndex(of: ":") else { throw corrupt("a field without a name") }
+            guard let colon = line.firstIndex(of: ":") else { throw corrupt("header field without a name") }
             let value = line[line.index(after: colon)...].drop { $0 == " " || $0 == "\t" }
             switch line[..<colon].lowercased() {
             case "content-length":
                 guard value.utf8.allSatisfy({ (48...57).contains($0) }), let number = Int(value), number <= longestBody
                 else { throw corrupt("a body of \(value) bytes") }
                 length = number
-            case "transfer-encoding": throw corrupt("an encoding of its body, which VMMs do not use")
+            case "transfer-encoding": throw corrupt("unsupported transfer encoding")
             case _: continue
             }
         }

@@ -84,7 +84,7 @@ extension Identifier: Codable {
         let container = try decoder.singleValueContainer()
         let text = try container.decode(String.self)
         guard let value = Identifier(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is no UUID")
+            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is not a UUID")
         }
         self = value
     }
@@ -141,7 +141,7 @@ package struct InstanceID: Hashable, Codable, Sendable, CustomStringConvertible 
         let container = try decoder.singleValueContainer()
         let text = try container.decode(String.self)
         guard let value = InstanceID(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is no instance id")
+            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is not an instance ID")
         }
         self = value
     }

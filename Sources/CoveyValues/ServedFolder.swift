@@ -44,7 +44,7 @@ package struct ServedFolder: Hashable, Sendable {
     /// Throws ``ErrorCode/invalid`` where no namespace can be made of it.
     package func check() throws(CoveyError) {
         guard path.hasPrefix("/"), !path.utf8.contains(0), path.utf8.count < 4096 else {
-            throw CoveyError(.invalid, "the folder \(path) has no absolute path")
+            throw CoveyError(.invalid, "the path of shared directory \(path) is not absolute")
         }
         for ranges in [users, groups] {
             let fits = ranges.allSatisfy { range in
@@ -52,7 +52,7 @@ package struct ServedFolder: Hashable, Sendable {
                     && !range.outside.addingReportingOverflow(range.count).overflow
             }
             guard ranges.first?.inside == 0, ranges.count <= 340, fits else {
-                throw CoveyError(.invalid, "the users of the folder \(path) are none that a namespace can have")
+                throw CoveyError(.invalid, "the user ID mapping of shared directory \(path) is invalid")
             }
         }
     }

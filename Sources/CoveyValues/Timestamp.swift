@@ -90,7 +90,8 @@ extension Timestamp: Codable {
         let container = try decoder.singleValueContainer()
         let text = try container.decode(String.self)
         guard let value = Timestamp(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is no RFC 3339 time")
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "\(text) is not an RFC 3339 timestamp")
         }
         self = value
     }

@@ -37,7 +37,7 @@ import Testing
     @Test("a qcow2 file that names another file, or is encrypted, is refused with a remedy")
     func notAlone() throws {
         let cases: [([UInt8], ErrorCode, String)] = [
-            (qcow2(backing: 104), .invalid, "backing file"), (qcow2(features: 4), .invalid, "another file"),
+            (qcow2(backing: 104), .invalid, "backing file"), (qcow2(features: 4), .invalid, "external data file"),
             (qcow2(encryption: 1), .unsupported, "encrypted"),
         ]
         for (bytes, code, words) in cases {
@@ -120,8 +120,8 @@ import Testing
         }
         #expect(words([]) == "thing is empty")
         #expect(words(Array("hsqs".utf8) + [0, 0]) == "thing is a squashfs file system")
-        #expect(words([0x7F, 0x45, 0x4C, 0x46, 2]) == "thing is a program")
-        #expect(words(Array("hello".utf8)) == "thing is no root file system")
+        #expect(words([0x7F, 0x45, 0x4C, 0x46, 2]) == "thing is an executable")
+        #expect(words(Array("hello".utf8)) == "thing is not a root file system")
     }
 }
 
@@ -207,7 +207,7 @@ private struct FakeRoot: RootReading {
         let empty = await failure {
             _ = try await RootConfiguration.find(in: FakeRoot(), ImageChoices(), subject: "tree")
         }
-        #expect(empty?.message == "tree holds nothing to run: neither /sbin/init nor /bin/sh")
+        #expect(empty?.message == "tree contains nothing to run: neither /sbin/init nor /bin/sh")
     }
 }
 

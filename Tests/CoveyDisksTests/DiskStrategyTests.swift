@@ -66,7 +66,7 @@ struct DiskStrategyTests {
                 #expect(facts.map(\.strategy) == DiskStrategy.allCases)
                 #expect(facts.filter(\.chosen).map(\.strategy) == [.qcow2])
                 #expect(facts[0].available == false)
-                #expect(facts[0].reason == "the file system cannot share blocks between files")
+                #expect(facts[0].reason == "the file system does not support reflinks")
                 #expect(facts.filter { !$0.available }.allSatisfy { $0.reason?.isEmpty == false })
                 let copy = try await probe.run(.only(.copy))
                 #expect(copy.filter(\.chosen).map(\.strategy) == [.copy])

@@ -102,7 +102,7 @@ import Testing
             let whole = try readFile(path)
             try writeFileAtomically("\(folder)/cut", Array(whole.prefix(8 << 20)))
             let cut = await failure { _ = try await make(store, "\(folder)/cut") }
-            #expect(cut?.code == .corrupt && cut?.message.contains("cut off") == true)
+            #expect(cut?.code == .corrupt && cut?.message.contains("truncated") == true)
             var broken = whole
             // The inode table and what is behind it.
             for index in 40_000..<300_000 { broken[index] = 0xA5 }
@@ -110,7 +110,7 @@ import Testing
             #expect((await failure { _ = try await make(store, "\(folder)/broken") })?.code == .corrupt)
             try await Tool.mke2fs.run(["-q", "-t", "ext4", "\(folder)/empty", "8M"], limit: .seconds(60))
             let empty = await failure { _ = try await make(store, "\(folder)/empty") }
-            #expect(empty?.message == "disk holds nothing to run: neither /sbin/init nor /bin/sh")
+            #expect(empty?.message == "disk contains nothing to run: neither /sbin/init nor /bin/sh")
             try writeFileAtomically("\(folder)/text", Array("hello".utf8))
             #expect((await failure { _ = try await make(store, "\(folder)/text") })?.code == .invalid)
             try expectEmpty("\(folder)/images")
@@ -237,7 +237,7 @@ import Testing
                     _, _, _, _ in
                 }
             }
-            #expect(error?.message == "acme/half is no bundle: it lacks a kernel")
+            #expect(error?.message == "acme/half is not a bundle: it lacks a kernel")
         }
     }
 }

@@ -104,7 +104,7 @@ private struct Case: CustomTestStringConvertible, Sendable {
         [
             Case("host.architecture", .failure, "x86_64") { $0.view.machine = "aarch64" },
             Case("host.kernel", .failure, "boot 5.10") { $0.view.release = "5.9.16-generic" },
-            Case("host.memory", .warning, "free some") {
+            Case("host.memory", .warning, "free up memory") {
                 try $0.write("/proc/meminfo", "MemTotal: 1000000 kB\nMemAvailable: 300000 kB\n")
             },
             Case("host.memory", .warning, "mount proc") { try $0.remove("/proc/meminfo") },

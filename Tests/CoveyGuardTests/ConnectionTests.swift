@@ -99,7 +99,7 @@ import Testing
             try await fixture.reactor.readable(second.raw)
             #expect(try second.reap() == .exited(4))
             let said = try #require(try readSome(reader.raw))
-            #expect(String(decoding: said, as: UTF8.self).contains("runs already"))
+            #expect(String(decoding: said, as: UTF8.self).contains("already running"))
             _ = try await fixture.client.facts()
         }
     }
@@ -140,7 +140,7 @@ import Testing
             try makeFolder(launcher.runFolder)
             try check("chmod") { chmod(launcher.runFolder, 0o755) }
             let refused = await #expect(throws: CoveyError.self) { try await launcher.connect() }
-            #expect(refused?.description.contains("open to others") == true)
+            #expect(refused?.description.contains("accessible to other users") == true)
         }
     }
 

@@ -124,12 +124,13 @@ import Testing
             }
             let missing = await error("\(fixture.folder)/missing")
             #expect(
-                missing?.code == .notFound && missing?.message == "the folder \(fixture.folder)/missing does not exist")
+                missing?.code == .notFound
+                    && missing?.message == "the directory \(fixture.folder)/missing does not exist")
             #expect(await error("\(shared)/own")?.code == .invalid)
             for closed in ["\(fixture.folder)/closed", "\(fixture.folder)/closed/inner", "\(shared)/link"] {
                 let denied = await error(closed)
                 #expect(denied?.code == .denied, "\(closed)")
-                #expect(denied?.message == "user \(Self.user) may not read the folder \(closed)")
+                #expect(denied?.message == "user \(Self.user) may not read the directory \(closed)")
                 #expect(denied?.remedy != nil)
             }
             #expect(try await fixture.client.processes().isEmpty)
@@ -153,7 +154,7 @@ import Testing
             let request = try Self.script(fixture, "true", folder: place)
             let error = await #expect(throws: CoveyError.self) { try await fixture.client.spawn(request) }
             #expect(error?.code == .deadline && error?.remedy != nil)
-            #expect(error?.message == "the file system of the folder \(place) does not answer")
+            #expect(error?.message == "the file system of the directory \(place) does not respond")
             _ = try await fixture.client.spawn(try Self.script(fixture, "exit 0"))
             #expect(try await fixture.client.waitForExit("server") == .known(.exited(0)))
         }

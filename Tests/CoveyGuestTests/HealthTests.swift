@@ -60,7 +60,7 @@ import Testing
             let session = try await agent.idle()
             try await session.setHealth(probe)
             let said = try await heard(session) { _ in true }
-            #expect(said[0].reason == "\(probe.action): no answer within 5s")
+            #expect(said[0].reason == "\(probe.action): no response within 5s")
             #expect(said[0].output.utf8.count <= GuestHealth.longestOutput && said[0].output.hasSuffix("chatter"))
             await session.close()
         }

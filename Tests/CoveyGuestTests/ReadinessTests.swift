@@ -52,7 +52,7 @@ import Testing
             let probe = Probe(
                 .exec(["/bin/sh", "-c", script]), period: .milliseconds(100), timeout: .milliseconds(300))
             let session = try await configure(agent, probe)
-            #expect(await reasons(session) == ["\(probe.action): no answer within 300ms"])
+            #expect(await reasons(session) == ["\(probe.action): no response within 300ms"])
             await session.close()
         }
     }
@@ -70,7 +70,7 @@ import Testing
                 guard listener < 0 else { return }
                 do { listener = try listenTCP(SocketEndpoint(address, port: number)).release() } catch {}
             }
-            #expect(reasons == ["tcp:\(number): nobody listens"])
+            #expect(reasons == ["tcp:\(number): connection refused"])
             close(listener)
             await session.close()
         }
@@ -100,7 +100,7 @@ import Testing
             let session = try await configure(agent, probe)
             #expect(
                 await reasons(session) == [
-                    "http:\(number)/live: HTTP status 503", "http:\(number)/live: its answer is no HTTP",
+                    "http:\(number)/live: HTTP status 503", "http:\(number)/live: the response is not HTTP",
                 ])
             #expect(try await server.value.allSatisfy { $0.hasPrefix("GET /live HTTP/1.1\r\nHost: localhost:") })
             await session.close()

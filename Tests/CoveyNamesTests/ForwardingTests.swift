@@ -146,7 +146,7 @@ import Testing
         try await withServer(fixture, settings) { server, reactor in
             let client = try Client("127.\(block).1.10", asks: gateway, reactor)
             #expect(try await client.ask("a.example").code == .serverFailure)
-            #expect(await server.problems().contains { $0.contains("no server of the host is known") })
+            #expect(await server.problems().contains { $0.contains("the host has no DNS server configured") })
         }
     }
 

@@ -80,7 +80,7 @@ import Testing
             try write(other, "[Resolve]\n#DNS=1.1.1.1\nDNS = 10.0.0.1\n")
             let route = try route(root)
             let error = await #expect(throws: CoveyError.self) { try await route.install() }
-            #expect(error?.code == .unsupported && error?.message.contains("corp.conf names global servers") == true)
+            #expect(error?.code == .unsupported && error?.message.contains("corp.conf sets global DNS servers") == true)
             #expect(error?.remedy?.contains("server=/vm/127.0.0.153#5354") == true)
             try writeFileAtomically(other, Array("[Resolve]\n#DNS=1.1.1.1\nDNS=\n".utf8))
             #expect(route.status() == .absent)
@@ -91,7 +91,7 @@ import Testing
                 Issue.record("it is not refused")
                 return
             }
-            #expect(reason.contains("no link has servers"))
+            #expect(reason.contains("no interface has its own DNS servers"))
             try write("\(root)/run/systemd/resolve/netif/3", "LLMNR=yes\nSERVERS=10.0.0.1\n")
             #expect(route.status() == .absent)
         }

@@ -17,13 +17,13 @@ struct KernelCheckTests {
 
     @Test("everything else has its reason")
     func problems() {
-        #expect(KernelCheck.problem([], size: 0) == "it is no ELF file")
-        #expect(KernelCheck.problem(Array("MZ".utf8), size: 2) == "it is no ELF file")
-        #expect(KernelCheck.problem(Array(elf().prefix(40)), size: 40) == "it is no 64-bit little-endian ELF file")
+        #expect(KernelCheck.problem([], size: 0) == "it is not an ELF file")
+        #expect(KernelCheck.problem(Array("MZ".utf8), size: 2) == "it is not an ELF file")
+        #expect(KernelCheck.problem(Array(elf().prefix(40)), size: 40) == "it is not a 64-bit little-endian ELF file")
         #expect(KernelCheck.problem(elf(machine: 183), size: 4096) == "it is not for x86-64")
         #expect(KernelCheck.problem(elf(count: 0), size: 4096) == "its program headers are damaged")
         #expect(KernelCheck.problem(elf(count: 9), size: 4096) == "its program headers are damaged")
-        #expect(KernelCheck.problem(elf(), size: 4095) == "it is cut off")
-        #expect(KernelCheck.problem(elf(end: .max), size: .max) == "it is cut off")
+        #expect(KernelCheck.problem(elf(), size: 4095) == "it is truncated")
+        #expect(KernelCheck.problem(elf(end: .max), size: .max) == "it is truncated")
     }
 }

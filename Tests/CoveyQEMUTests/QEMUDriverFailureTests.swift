@@ -21,7 +21,7 @@ struct QEMUDriverFailureTests {
             try writeFileAtomically(run.plan.kernel, [UInt8](repeating: 0x5A, count: 100_000), mode: 0o644)
             let copy = run
             let error = await expectError(.corrupt) { _ = try await copy.launch() }
-            #expect(error?.message.contains("no ELF file") == true)
+            #expect(error?.message.contains("not an ELF file") == true)
             #expect(error?.remedy == "import the kernel again")
             try await expectClean(run, spawned: 0)
         }
@@ -36,7 +36,7 @@ struct QEMUDriverFailureTests {
             try writeFileAtomically(run.plan.kernel, head, mode: 0o644)
             let copy = run
             let error = await expectError(.corrupt) { _ = try await copy.launch() }
-            #expect(error?.message.contains("cut off") == true)
+            #expect(error?.message.contains("truncated") == true)
             try await expectClean(run, spawned: 0)
         }
     }

@@ -57,7 +57,7 @@ struct QEMUNetworkTests {
         let before = try await network.shell("ip -o link | cut -d: -f2")
         #expect(try await refused("gone")?.code == .notFound)
         #expect(try await refused("a-name-that-is-too-long")?.code == .failure)
-        #expect(try await refused("br0")?.message == "br0 is no tap: something else has its name")
+        #expect(try await refused("br0")?.message == "br0 exists but is not a tap device")
         #expect(try await network.shell("ip -o link | cut -d: -f2") == before)
         let first = try await network.run { SharedDescriptor(try Tap.open("tap0")) }
         #expect(try await refused("tap0")?.code == .conflict)

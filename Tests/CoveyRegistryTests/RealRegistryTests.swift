@@ -185,7 +185,7 @@ struct RealRegistryTests {
         try await puller.access.keep(RegistryCredentials(user: "ann", password: "wrong"), as: "w")
         let wrong = await failure { _ = try await puller.pull("\(registry.host)/test/small:1", into: "b", access: "w") }
         #expect(wrong?.code == .unauthenticated)
-        #expect(wrong?.message.contains("does not take") == true)
+        #expect(wrong?.message.contains("rejected these credentials") == true)
         try await puller.access.keep(RegistryCredentials(user: "ann", password: "right"), as: "r")
         #expect(
             try await puller.pull("\(registry.host)/test/small:1", into: "c", access: "r").image.origin.layers.count

@@ -52,7 +52,7 @@ struct UnpackTests {
     func escapes(_ path: String) throws {
         let error = refusal(layer { $0.add(path, Array("x".utf8)) })
         #expect(error?.code == .corrupt)
-        #expect(error?.message.contains("leads out of the image") == true)
+        #expect(error?.message.contains("escapes the image") == true)
         #expect(try listFolder("\(scratch.path)/outer") == ["tree"])
     }
 

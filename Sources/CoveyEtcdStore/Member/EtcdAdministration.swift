@@ -216,8 +216,8 @@ package final class EtcdAdministration: Sendable {
             } catch let failure as EtcdFailure { throw Self.told(failure) }
             guard target.isWhole else {
                 throw CoveyError(
-                    .corrupt, "the snapshot of \(connection.place) does not fit its checksum",
-                    remedy: "it is taken again by itself; see the member's disk and memory where that goes on")
+                    .corrupt, "the snapshot of \(connection.place) does not match its checksum",
+                    remedy: "it is retried automatically; if this persists, check the member's disk and memory")
             }
             try await pool.run { () throws in
                 try target.sync()
@@ -284,6 +284,6 @@ private final class SnapshotFile: Sendable {
         try writeAll(file.raw, bytes)
     }
 
-    func sync() throws { try check("fsync", "a snapshot") { fsync(file.raw) } }
+    func sync() throws { try check("fsync", "taking a snapshot") { fsync(file.raw) } }
     var isWhole: Bool { state.withLock { $0.isWhole } }
 }

@@ -38,14 +38,14 @@ extension EtcdMember {
                 if let there = await serving(members.filter { $0.id == id })[id] {
                     throw CoveyError(
                         .conflict, "another etcd member (\(String(there.id, radix: 16))) runs at \(record.peer)",
-                        remedy: "give this host an etcd.listen of its own")
+                        remedy: "give this host its own etcd.listen address")
                 }
                 try await checkLoss(of: id, members, voter)
                 try await voter.remove(id)
             case .wait(let id):
                 throw CoveyError(
-                    .unavailable, "another member (\(String(id, radix: 16))) is joining the etcd",
-                    remedy: "this one does after it, by itself", retryable: true)
+                    .unavailable, "another member (\(String(id, radix: 16))) is joining the etcd cluster",
+                    remedy: "this member joins automatically afterwards", retryable: true)
             case .add:
                 // What an earlier member has stored must not be there when a new one starts.
                 try await setAside()
@@ -66,8 +66,8 @@ extension EtcdMember {
             try await discard()
             throw JoinStopped(
                 error: CoveyError(
-                    .conflict, "the etcd member in \(folder.path) was removed before it voted",
-                    remedy: "see that the others reach it at \(record.peer), then start the daemon anew"))
+                    .conflict, "the etcd member in \(folder.path) was removed before its promotion",
+                    remedy: "check that the other members can reach it at \(record.peer), then restart the daemon"))
         case .vote:
             try await change { $0.phase = .voting }
             return true
@@ -111,21 +111,22 @@ extension EtcdMember {
             throw JoinStopped(
                 error: CoveyError(
                     .deadline,
-                    "the etcd member in \(folder.path) got nothing from the others for \(times.stall.components.seconds) "
-                        + "s, and was removed",
-                    remedy: "see that the others reach it at \(record.peer), then start the daemon anew"))
+                    "the etcd member in \(folder.path) received no data from its peers for "
+                        + "\(times.stall.components.seconds) s, and was removed",
+                    remedy: "check that the other members can reach it at \(record.peer), then restart the daemon"))
         }
         guard let applied, applied > 0 else {
             throw CoveyError(
-                .unavailable, "the etcd member in \(folder.path) has joined, and has nothing from the others yet",
-                remedy: "see that the others reach it at \(record.peer)", retryable: true)
+                .unavailable,
+                "the etcd member in \(folder.path) has joined, but has received no data from its peers yet",
+                remedy: "check that the other members can reach it at \(record.peer)", retryable: true)
         }
         try await withVoter(record) { [self] voter, _ in
             let newest = try await voter.status().applied
             guard applied * 10 >= newest * 9 else {
                 throw CoveyError(
-                    .unavailable, "the etcd member in \(folder.path) catches up: \(applied) of \(newest)",
-                    remedy: "it votes by itself when it has", retryable: true)
+                    .unavailable, "the etcd member in \(folder.path) is catching up: \(applied) of \(newest)",
+                    remedy: "it is promoted automatically when it has caught up", retryable: true)
             }
             try reach("join.caught-up")
             try await voter.promote(id)
@@ -147,13 +148,13 @@ extension EtcdMember {
         case .restart(let pause): try await Task.sleep(for: pause)
         case .removed:
             // Where the others have removed it, they say so in the next round.
-            throw CoveyError(.conflict, "the etcd member in \(folder.path) ended while it joined")
+            throw CoveyError(.conflict, "the etcd member in \(folder.path) exited while joining")
         case .replace, .stay:
             try await discard()
             throw JoinStopped(
                 error: CoveyError(
-                    .failure, "the etcd member in \(folder.path) ends as soon as it is started",
-                    remedy: "see \(folder.path)/etcd.log, then start the daemon anew"))
+                    .failure, "the etcd member in \(folder.path) exits immediately after starting",
+                    remedy: "see \(folder.path)/etcd.log, then restart the daemon"))
         }
     }
 

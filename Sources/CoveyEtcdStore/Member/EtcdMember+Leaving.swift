@@ -33,14 +33,14 @@ extension EtcdMember {
         if record.step == .voting {
             // One that is removed ends by itself.
             do {
-                _ = try await withDeadline(.seconds(10), "the end of the etcd member") { [supervisor] in
+                _ = try await withDeadline(.seconds(10), "waiting for the etcd member to exit") { [supervisor] in
                     try await supervisor.waitForExit(Self.process)
                 }
             } catch let error as CoveyError where error.code == .deadline || error.code == .notFound {}
         }
         try await Self.end(supervisor)
         if let kept = try await pool.run({ try folder.setDataAside() }) {
-            done.append("kept what it had stored in \(kept)")
+            done.append("kept its data in \(kept)")
         }
         if record.step != .joining { try await change { $0.beginAnew() } }
         return done
@@ -77,7 +77,8 @@ extension EtcdMember {
                 guard ContinuousClock.now < end else {
                     throw CoveyError(
                         .conflict, "the etcd member \(record.name) cannot leave: the others have no quorum without it",
-                        remedy: "start the others first; where they are gone for good: covey system restore --survivor",
+                        remedy: "start the other members first; if they are permanently lost: covey system restore "
+                            + "--survivor",
                         cause: error)
                 }
                 // A member that was started a moment ago is not counted yet.

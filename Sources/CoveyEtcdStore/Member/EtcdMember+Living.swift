@@ -131,7 +131,7 @@ extension EtcdMember {
                 "member",
                 CoveyError(
                     .corrupt, "the data of the etcd member in \(folder.path) may be damaged, and it cannot be replaced",
-                    remedy: "start the other members; it is replaced when they serve", cause: error))
+                    remedy: "start the other members; it is replaced once they are healthy", cause: error))
             // Back-off: whether the others serve again is found out when it has ended once more.
             try await Task.sleep(for: .seconds(30))
             return try await revive()
@@ -141,8 +141,9 @@ extension EtcdMember {
         note(
             "replaced",
             CoveyError(
-                .corrupt, "the etcd member in \(folder.path) did not start \(MemberLife.doubt) times: it was replaced",
-                remedy: "see \(folder.path)/etcd.log and the disk; what it had stored is kept beside it as data.aside-N"
+                .corrupt,
+                "the etcd member in \(folder.path) failed to start \(MemberLife.doubt) times and was replaced",
+                remedy: "check \(folder.path)/etcd.log and the disk; its old data is kept there as data.aside-N"
             ))
     }
 
@@ -153,7 +154,7 @@ extension EtcdMember {
         _ record: MemberRecord, _ body: (EtcdAdministration, [EtcdAdministration.Member]) async throws -> T
     ) async throws -> T {
         var last = CoveyError(
-            .unavailable, "no other member of the etcd is known", remedy: "set etcd.join to one that runs")
+            .unavailable, "no other etcd member is known", remedy: "set etcd.join to a running member")
         for endpoint in record.companions where endpoint != record.near {
             let voter = EtcdAdministration(endpoint, tls: folder.tls)
             defer { voter.close() }
@@ -180,8 +181,9 @@ extension EtcdMember {
             let rest = members.count { $0.id != id && !$0.isLearner }
             throw CoveyError(
                 .conflict,
-                "without the etcd member \(member.name) there is no quorum: \(serving.count) of \(rest) others serve",
-                remedy: "start the others first; where they are gone for good: covey system restore --survivor")
+                "without the etcd member \(member.name) there is no quorum: \(serving.count) of \(rest) others "
+                    + "are healthy",
+                remedy: "start the other members first; if they are permanently lost: covey system restore --survivor")
         }
     }
 
@@ -239,7 +241,8 @@ extension EtcdMember {
                     return .gone(
                         CoveyError(
                             .conflict,
-                            "the etcd at \(endpoint) was restored, and the member in \(folder.path) is of before",
+                            "the etcd at \(endpoint) was restored, and the member in \(folder.path) predates "
+                                + "the restore",
                             remedy: MemberLife.removal(folder.path).remedy))
                 }
                 try await other.settle()

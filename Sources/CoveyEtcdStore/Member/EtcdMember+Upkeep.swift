@@ -88,9 +88,9 @@ extension EtcdMember {
             try await supervisor.signal(Self.process, 15)
             let own = EtcdAdministration(record.near, tls: folder.tls, patience: .seconds(3))
             defer { own.close() }
-            try await eventually("the etcd member is back") {
+            try await eventually("restarting the etcd member") {
                 guard try await self.stored().trusted == now else {
-                    throw CoveyError(.unavailable, "the etcd member was not started again yet")
+                    throw CoveyError(.unavailable, "the etcd member has not restarted yet")
                 }
                 try await own.settle()
             }
@@ -118,8 +118,8 @@ extension EtcdMember {
             return try await own.disarm()
         }
         throw CoveyError(
-            .exhausted, "the etcd has no space; it was compacted, and members give back what they can, one by one",
-            remedy: "remove what is not needed; what is stored can be read meanwhile", retryable: true)
+            .exhausted, "etcd has no space; it was compacted, and members are being defragmented one at a time",
+            remedy: "remove unused resources; reads still work", retryable: true)
     }
 
     private func checkWhole(_ own: EtcdAdministration) async throws {
@@ -129,11 +129,12 @@ extension EtcdMember {
         throw CoveyError(
             .corrupt,
             isOwn
-                ? "the data of the etcd member in \(folder.path) is not that of the others"
-                : "the data of another etcd member is not that of this one",
+                ? "the data of the etcd member in \(folder.path) differs from that of its peers"
+                : "the data of another etcd member differs from this member's",
             remedy: isOwn
-                ? "stop the daemon and covey system uninstall: it is kept aside; the next start joins anew"
-                : "see covey doctor on the other hosts")
+                ? "stop the daemon and run covey system uninstall, which quarantines the data; the next "
+                    + "start joins as a new member"
+                : "run covey doctor on the other hosts")
     }
 
     private func snapshot(_ administration: EtcdAdministration) async throws {

@@ -162,14 +162,14 @@ package final class EtcdMember: Sendable {
         }
         guard record.host != nil else {
             throw CoveyError(
-                .invalid, "a member that joins others must be reached by them",
+                .invalid, "a joining member must be reachable by its peers",
                 remedy: "set etcd.listen to an address of this host, ADDRESS:PORT")
         }
         guard settings.authority != nil || fileExists("\(folder.path)/pki/ca.key") else {
             throw CoveyError(
-                .invalid, "a member that joins others needs their authority",
-                remedy: "copy ca.pem and ca.key of a member's state/etcd/pki into a folder of mode 0700, and set "
-                    + "etcd.authority to it")
+                .invalid, "a joining member needs the cluster's CA",
+                remedy: "copy ca.pem and ca.key from a member's state/etcd/pki into a directory with mode 0700, "
+                    + "and set etcd.authority to it")
         }
         record.phase = .joining
         record.others = settings.join.map(\.description)
@@ -245,7 +245,7 @@ package final class EtcdMember: Sendable {
         guard try await supervisor.processes().contains(where: { $0.name == Self.process }) else { return }
         try await supervisor.signal(Self.process, 15)
         do {
-            _ = try await withDeadline(.seconds(10), "the end of the etcd member") { [supervisor] in
+            _ = try await withDeadline(.seconds(10), "waiting for the etcd member to exit") { [supervisor] in
                 try await supervisor.waitForExit(Self.process)
             }
         } catch let error as CoveyError where error.code == .deadline {}
@@ -272,7 +272,7 @@ package final class EtcdMember: Sendable {
         moved.host = listen.host
         moved.clientPort = listen.port
         moved.peerPort = listen.port + 1
-        try await eventually("the etcd member answers") { try await own.settle() }
+        try await eventually("waiting for the etcd member") { try await own.settle() }
         try await own.update(try await own.status().id, peer: moved.peer)
         try await pool.run { [self] in _ = try certificates(listen.host).ensure(now: Date()) }
         try await stop()

@@ -19,7 +19,7 @@ func freeLoopbackPorts(_ count: Int) throws -> [Int] {
                 bind(descriptor, pointer, size) == 0 && getsockname(descriptor, pointer, &size) == 0
             }
         }
-        guard bound else { throw SystemError("bind", "a port of loopback") }
+        guard bound else { throw SystemError("bind", "a loopback port") }
         ports.append(Int(UInt16(bigEndian: address.sin_port)))
     }
     return ports

@@ -37,8 +37,8 @@ struct MemberCertificates: Sendable {
         let (bundle, key) = ("\(source)/ca.pem", "\(source)/ca.key")
         for path in [bundle, key] where !fileExists(path) {
             throw CoveyError(
-                .notFound, "there is no \(path)",
-                remedy: "copy ca.pem and ca.key of a member's state/etcd/pki there, as root, with mode 0600")
+                .notFound, "\(path) does not exist",
+                remedy: "copy ca.pem and ca.key from a member's state/etcd/pki there, as root, with mode 0600")
         }
         guard try FileFacts(key).mode & 0o077 == 0 else {
             throw CoveyError(.denied, "\(key) can be read by others", remedy: "chmod 600 \(key)")
@@ -67,12 +67,12 @@ struct MemberCertificates: Sendable {
             }
         } catch {
             throw CoveyError(
-                .invalid, "the authority in \(path) cannot be read: \(error)",
-                remedy: "it is made of ca.pem and ca.key in PEM form, with a key of P-256")
+                .invalid, "the CA in \(path) cannot be read: \(error)",
+                remedy: "provide ca.pem and ca.key in PEM format, with a P-256 key")
         }
         throw CoveyError(
-            .invalid, "no certificate in \(path) belongs to the key beside it",
-            remedy: "copy ca.pem and ca.key of the same member")
+            .invalid, "no certificate in \(path) matches the CA key",
+            remedy: "copy ca.pem and ca.key from the same member")
     }
 
     /// Certificates in PEM form, with an end of line after each: what is put together by cat is read by all.

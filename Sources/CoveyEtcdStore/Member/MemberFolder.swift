@@ -46,7 +46,8 @@ package struct MemberFolder: Hashable, Sendable {
         do { return try JSONDecoder().decode(MemberRecord.self, from: Data(try readFile(record, limit: 65536))) } catch
         {
             throw CoveyError(
-                .corrupt, "\(record) cannot be read: \(error)", remedy: "restore it: without it the member is unknown")
+                .corrupt, "\(record) cannot be read: \(error)",
+                remedy: "restore the file: it contains the member's identity")
         }
     }
 

@@ -91,17 +91,17 @@ package struct MemberLife: Hashable, Sendable {
                 return .stay(
                     CoveyError(
                         .corrupt,
-                        "the etcd member in \(place) ended \(silent) times before it served, last \(facts.end.text): "
-                            + "its data may be damaged",
+                        "the etcd member in \(place) exited \(silent) times before becoming ready, last "
+                            + "\(facts.end.text): its data may be damaged",
                         remedy:
-                            "see \(place)/etcd.log; where it says so: covey system restore --replace with the newest "
-                            + "of \(place).snapshots"))
+                            "see \(place)/etcd.log; if the data is damaged, run covey system restore --replace "
+                            + "with the newest file in \(place).snapshots"))
             }
             return .stay(
                 CoveyError(
                     .failure,
-                    "the etcd member in \(place) ended \(failures) times soon after its start, last \(facts.end.text)",
-                    remedy: "see \(place)/etcd.log; a daemon that is started anew tries again"))
+                    "the etcd member in \(place) exited \(failures) times soon after starting, last \(facts.end.text)",
+                    remedy: "see \(place)/etcd.log; restart the daemon to try again"))
         }
         return .restart(after: pause)
     }
@@ -110,7 +110,8 @@ package struct MemberLife: Hashable, Sendable {
     static func removal(_ place: String) -> CoveyError {
         CoveyError(
             .conflict, "the etcd member in \(place) was removed from its cluster",
-            remedy: "covey system uninstall keeps its data aside; the next start of the daemon joins as a new member")
+            remedy: "run covey system uninstall, which quarantines its data; the next start of the daemon joins as "
+                + "a new member")
     }
 
     /// What is said while it does not run.
@@ -118,17 +119,17 @@ package struct MemberLife: Hashable, Sendable {
         switch facts.disk {
         case .full:
             CoveyError(
-                .exhausted, "the etcd member in \(place) ended: its disk is full",
-                remedy: "free space on the file system of \(place); the member is started again by itself",
+                .exhausted, "the etcd member in \(place) exited: its disk is full",
+                remedy: "free space on the file system of \(place); the member restarts automatically",
                 retryable: true)
         case .failing(let how):
             CoveyError(
-                .failure, "the etcd member in \(place) ended, and is left: its disk fails (\(how))",
-                remedy: "see the kernel's log; repair or replace the disk, then start the daemon anew")
+                .failure, "the etcd member in \(place) exited and will not be restarted: its disk is failing (\(how))",
+                remedy: "check the kernel log; repair or replace the disk, then restart the daemon")
         case .sound:
             CoveyError(
-                .unavailable, "the etcd member in \(place) ended (\(facts.end.text)) and is started again",
-                remedy: "see \(place)/etcd.log where that does not end")
+                .unavailable, "the etcd member in \(place) exited (\(facts.end.text)) and is restarting",
+                remedy: "see \(place)/etcd.log if this persists")
         }
     }
 }
@@ -138,7 +139,7 @@ extension MemberLife.End {
     fileprivate var text: String {
         switch self {
         case .exited(let status): "with status \(status)"
-        case .signalled(let signal): "by signal \(signal)"
+        case .signalled(let signal): "on signal \(signal)"
         case .unknown: "unseen"
         }
     }

@@ -110,7 +110,7 @@ extension EtcdMember {
         if try await !isRunning() { try await spawn() }
         let own = EtcdAdministration(recovery.record.near, tls: folder.tls)
         defer { own.close() }
-        try await eventually("the etcd member serves") { try await own.settle() }
+        try await eventually("waiting for the etcd member") { try await own.settle() }
         let status = try await own.status()
         try await change { record in
             record.id = status.id
@@ -131,7 +131,7 @@ extension EtcdMember {
         guard let snapshot else {
             guard var record = old, try listed(folder.data) else {
                 throw CoveyError(
-                    .notFound, "there is no etcd member in \(folder.path) that could have survived",
+                    .notFound, "there is no etcd member in \(folder.path) to recover from",
                     remedy: "restore a snapshot or a backup: covey system restore FILE")
             }
             record.phase = .voting
@@ -143,13 +143,13 @@ extension EtcdMember {
         }
         guard try await pool.run({ try EtcdAdministration.verify(snapshot) }) else {
             throw CoveyError(
-                .corrupt, "\(snapshot) does not fit its checksum: it was cut or changed",
-                remedy: "take another one: ls \(folder.snapshots)")
+                .corrupt, "\(snapshot) does not match its checksum: it is truncated or modified",
+                remedy: "use another snapshot: ls \(folder.snapshots)")
         }
         guard try replaces || !listed(folder.data) else {
             throw CoveyError(
-                .conflict, "the etcd member in \(folder.path) has state already",
-                remedy: "give --replace to set it aside")
+                .conflict, "the etcd member in \(folder.path) already has state",
+                remedy: "use --replace; the existing data is quarantined")
         }
         let ports =
             try (settings.listen.map { [$0.port, $0.port + 1] })
@@ -181,8 +181,8 @@ extension EtcdMember {
             defer { other.close() }
             do { _ = try await other.status() } catch is CoveyError { continue }
             throw CoveyError(
-                .conflict, "the etcd member at \(endpoint) answers: the cluster is not lost",
-                remedy: "start the other members; or stop them all, for good, if this one is to go on without them")
+                .conflict, "the etcd member at \(endpoint) is responding: the cluster is not lost",
+                remedy: "start the other members, or stop them all permanently to recover without them")
         }
     }
 
@@ -194,11 +194,13 @@ extension EtcdMember {
         let tools = ["/usr/bin/etcdutl", "/usr/bin/etcdctl"]
         guard let tool = tools.first(where: { fileExists($0) }) else {
             throw CoveyError(
-                .notFound, "etcd's tool is not installed: there is no \(tools.joined(separator: " and no "))",
-                remedy: "apt-get install etcd-client, and give the same command again")
+                .notFound, "etcd's restore tool is not installed: there is no \(tools.joined(separator: " and no "))",
+                remedy: "apt-get install etcd-client, and repeat the command")
         }
         try await pool.run { try removeTree(new) }
-        guard fileExists(source) else { throw CoveyError(.notFound, "there is no \(source)", remedy: "recover again") }
+        guard fileExists(source) else {
+            throw CoveyError(.notFound, "\(source) does not exist", remedy: "recover again")
+        }
         let name = "etcd-recovery"
         try await supervisor.forget(name)
         _ = try await supervisor.spawn(
@@ -212,7 +214,7 @@ extension EtcdMember {
                 ], environment: ["PATH": "/usr/bin:/bin", "ETCDCTL_API": "3"], workingDirectory: folder.path,
                 user: folder.user,
                 console: ConsoleLog(number: 2, path: "\(folder.path)/recovery.log", limit: .mebibytes(1))))
-        let end = try await withDeadline(.seconds(600), "the unpacking of a snapshot") { [supervisor] in
+        let end = try await withDeadline(.seconds(600), "restoring a snapshot") { [supervisor] in
             try await supervisor.waitForExit(name)
         }
         try await supervisor.forget(name)
@@ -234,10 +236,10 @@ extension EtcdMember {
         try await spawn(alone: true)
         let own = EtcdAdministration(record.near, tls: folder.tls)
         defer { own.close() }
-        try await eventually("the etcd member serves alone") {
+        try await eventually("starting etcd as a single-member cluster") {
             try await own.settle()
             guard try await own.members().count == 1 else {
-                throw CoveyError(.unavailable, "the etcd member has others still")
+                throw CoveyError(.unavailable, "the etcd member still has peers")
             }
         }
         try await stop()

@@ -102,7 +102,7 @@ final class Firewall: Sendable {
     static func refused(_ errors: String) -> CoveyError {
         let line = errors.split(separator: "\n").first.map(String.init) ?? "no message"
         return CoveyError(
-            .unsupported, "nft refused the firewall: \(line)",
+            .unsupported, "nft rejected the firewall rules: \(line)",
             remedy: "the kernel needs nf_tables for inet and bridge, with nat, fib and conntrack")
     }
 }

@@ -20,7 +20,7 @@ struct HostLinks: ~Copyable {
         self.names = names
         self.beforeStep = beforeStep
         do throws(SystemError) { netlink = try NetlinkSocket() } catch {
-            throw CoveyError(.unsupported, "this host's links cannot be changed: \(error)")
+            throw CoveyError(.unsupported, "cannot change this host's network interfaces: \(error)")
         }
         nextNumber = .random(in: 0...0xFF_FFFF)
     }
@@ -49,7 +49,7 @@ struct HostLinks: ~Copyable {
             let mac = HostNames.mac(bridge.network.id)
             try perform(.newBridge(name, mac: mac, mtu: bridge.network.spec.mtu), name)
             guard let made = try netlink.links().first(where: { $0.name == name }) else {
-                throw CoveyError(.failure, "the bridge \(name) vanished while it was made")
+                throw CoveyError(.failure, "the bridge \(name) disappeared while being created")
             }
             index = made.index
         }
@@ -143,7 +143,8 @@ struct HostLinks: ~Copyable {
                 numbers.insert(HostNames.hex(nextNumber))
             } catch let error as SystemError where error.subject == "/dev/net/tun" {
                 throw CoveyError(
-                    .unsupported, "this host has no taps: \(error)", remedy: "load the kernel's module: modprobe tun")
+                    .unsupported, "this host does not support tap devices: \(error)",
+                    remedy: "load the kernel module: modprobe tun")
             }
         }
     }

@@ -107,7 +107,9 @@ struct LinkPlan: Sendable {
         let existing = links.first { names.network($0) == network.id && $0.kind == "bridge" }
         if let named, named.index != existing?.index, existing != nil || !names.isHalfMade(bridge: named) {
             throw CoveyError(
-                .conflict, "network \(network.name) needs a bridge \(name), and a link of that name is not ours",
+                .conflict,
+                "network \(network.name) needs the bridge \(name), but an interface with that name exists "
+                    + "and is not managed by Covey",
                 remedy: "rename or delete it: ip link delete \(name)",
                 resource: ResourceReference("network", network.name))
         }
@@ -178,7 +180,7 @@ struct LinkPlan: Sendable {
         NetworkProblem(
             key: interface.key, network: interface.network,
             error: CoveyError(
-                .notFound, "the network \(interface.network) of an interface of vm \(interface.name) does not exist",
+                .notFound, "network \(interface.network), used by vm \(interface.name), does not exist",
                 resource: ResourceReference("vm", interface.name)))
     }
 }

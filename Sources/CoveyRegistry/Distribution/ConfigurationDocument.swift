@@ -56,11 +56,11 @@ struct ConfigurationDocument: Decodable, Hashable, Sendable {
         }
         guard document.os == platform.os, document.architecture == platform.architecture else {
             throw CoveyError(
-                .unsupported, "the image is for \(document.os)/\(document.architecture), and this node is \(platform)",
+                .unsupported, "the image is for \(document.os)/\(document.architecture), but this node is \(platform)",
                 remedy: "use an image for \(platform)")
         }
         guard document.rootfs.type == "layers", document.rootfs.layers.count == layers else {
-            throw corrupt("names \(document.rootfs.layers.count) layers, and its manifest \(layers)")
+            throw corrupt("lists \(document.rootfs.layers.count) layers, but its manifest lists \(layers)")
         }
         return document
     }
@@ -72,7 +72,7 @@ struct ConfigurationDocument: Decodable, Hashable, Sendable {
         texts += image.environment.map { "\($0.key)=\($0.value)" }
         let total = texts.reduce(0) { $0 + $1.utf8.count + 1 }
         guard total <= 512 << 10, !texts.contains(where: { $0.utf8.contains(0) }) else {
-            throw ConfigurationDocument.corrupt("has texts that no program can be given")
+            throw ConfigurationDocument.corrupt("has strings that cannot be passed to a process")
         }
         if image.environment["PATH"] == nil {
             image.environment["PATH"] = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -91,6 +91,6 @@ struct ConfigurationDocument: Decodable, Hashable, Sendable {
     }
 
     private static func corrupt(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "the image's configuration \(why)", remedy: "tell the one who published it")
+        CoveyError(.corrupt, "the image's configuration \(why)", remedy: "report this to the image's publisher")
     }
 }

@@ -51,10 +51,10 @@ enum Manifest: Sendable {
         let type = outline.mediaType ?? MediaType.bare(header) ?? ""
         if outline.schemaVersion == 1 || MediaType.isFirstSchema(type) {
             throw CoveyError(
-                .unsupported, "the image is in docker's first form (schema 1), which has no verifiable layers",
-                remedy: "push it again with a docker of 2016 or later, or with skopeo copy")
+                .unsupported, "the image uses Docker manifest schema 1, which has no verifiable layers",
+                remedy: "push it again with a current Docker, or with skopeo copy")
         }
-        guard outline.schemaVersion == 2 else { throw corrupt("has no schema version that is known") }
+        guard outline.schemaVersion == 2 else { throw corrupt("has an unknown schema version") }
         // Both at once would be read one way by some and another way by others (CVE-2021-41190).
         guard (outline.manifests == nil) != (outline.layers == nil) else {
             throw corrupt("is neither an index nor an image")
@@ -62,7 +62,7 @@ enum Manifest: Sendable {
         if let header = MediaType.bare(header), MediaType.accepted.contains(header),
             MediaType.accepted.contains(type), header != type
         {
-            throw corrupt("is served as \(header) and calls itself \(type)")
+            throw corrupt("is served as \(header) but declares \(type)")
         }
         if let entries = outline.manifests {
             guard entries.count <= longestList else { throw corrupt("lists \(entries.count) platforms") }
@@ -74,19 +74,19 @@ enum Manifest: Sendable {
         guard layers.count <= longestList else { throw corrupt("lists \(layers.count) layers") }
         guard MediaType.configurations.contains(configuration.mediaType) else {
             throw CoveyError(
-                .unsupported, "\(configuration.mediaType) is no image that can be run",
-                remedy: "use an image of programs; this is an artifact of another kind")
+                .unsupported, "\(configuration.mediaType) is not a runnable image",
+                remedy: "use a container image; this is another kind of artifact")
         }
         for layer in layers {
             if MediaType.isForeign(layer.mediaType) {
                 throw CoveyError(
-                    .unsupported, "the image has a layer that only its maker may hand out (\(layer.mediaType))",
-                    remedy: "use an image for Linux: such layers are of Windows")
+                    .unsupported, "the image has a non-distributable layer (\(layer.mediaType))",
+                    remedy: "use a Linux image: such layers belong to Windows images")
             }
             guard MediaType.layers.contains(layer.mediaType) else {
                 throw CoveyError(
-                    .unsupported, "a layer is of the unknown type \(layer.mediaType)",
-                    remedy: "use an image with layers of tar, gzip or zstd")
+                    .unsupported, "a layer has the unknown type \(layer.mediaType)",
+                    remedy: "use an image with tar, gzip or zstd layers")
             }
         }
         guard (layers + [configuration]).allSatisfy({ $0.size >= 0 }) else { throw corrupt("has a negative size") }
@@ -112,7 +112,8 @@ enum Manifest: Sendable {
         throw CoveyError(
             .unsupported, "there is no image for \(wanted)",
             remedy: names.isEmpty
-                ? "use another image: this index names no platform" : "it is there for \(names.joined(separator: ", "))"
+                ? "use another image: this index lists no platform"
+                : "available platforms: \(names.joined(separator: ", "))"
         )
     }
 
@@ -125,7 +126,7 @@ enum Manifest: Sendable {
     }
 
     private static func corrupt(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "the image's manifest \(why)", remedy: "tell the one who published it")
+        CoveyError(.corrupt, "the image's manifest \(why)", remedy: "report this to the image's publisher")
     }
 
     /// What is wrong with JSON, in a few words: the decoder's own text holds the whole document.
@@ -133,14 +134,14 @@ enum Manifest: Sendable {
         guard let error = error as? DecodingError else { return "\(error)" }
         func path(_ context: DecodingError.Context) -> String {
             let names = context.codingPath.map { $0.intValue.map { "\($0)" } ?? $0.stringValue }
-            return names.isEmpty ? "its top" : names.joined(separator: ".")
+            return names.isEmpty ? "the top level" : names.joined(separator: ".")
         }
         switch error {
-        case .typeMismatch(_, let context): return "\(path(context)) is of another type"
+        case .typeMismatch(_, let context): return "\(path(context)) has the wrong type"
         case .valueNotFound(_, let context): return "\(path(context)) is null"
         case .keyNotFound(let key, let context): return "\(key.stringValue) is missing in \(path(context))"
-        case .dataCorrupted: return "it is no JSON"
-        @unknown default: return "it is no JSON"
+        case .dataCorrupted: return "it is not JSON"
+        @unknown default: return "it is not JSON"
         }
     }
 }

@@ -67,7 +67,7 @@ final class RegistryEndpoint: Sendable {
         _ path: String, _ repository: String?, headers: [(name: String, value: String)] = []
     ) async throws -> HTTPAnswer {
         guard let url = URL(string: base.absoluteString + path) else {
-            throw CoveyError(.invalid, "\(path) is no path of a registry")
+            throw CoveyError(.invalid, "\(path) is not a valid registry path")
         }
         let scope = repository.map { "repository:\($0):pull" } ?? ""
         var request = HTTPRequest(url: url, headers: headers)
@@ -123,12 +123,12 @@ final class RegistryEndpoint: Sendable {
     private func token(_ challenge: Challenge, _ scope: String) async throws -> Token {
         guard let realm = challenge.parameters["realm"], let url = URL(string: realm), let origin = HTTPOrigin(url)
         else {
-            throw CoveyError(.failure, "\(name) asks for a token of no service that can be found", retryable: false)
+            throw CoveyError(.failure, "\(name) requires a token but gives no valid token service", retryable: false)
         }
         guard !(base.scheme == "https" && origin.scheme == "http") else {
             throw CoveyError(
-                .failure, "\(name) sends for a token to \(origin.host) without TLS",
-                remedy: "tell the one who runs the registry: nothing is sent there", retryable: false)
+                .failure, "\(name) uses the token service \(origin.host) without TLS",
+                remedy: "report this to the registry's operator; no credentials were sent there", retryable: false)
         }
         var fields: [(String, String)] = []
         if let service = challenge.parameters["service"] { fields.append(("service", service)) }
@@ -146,7 +146,7 @@ final class RegistryEndpoint: Sendable {
         guard let text = decoded?.token ?? decoded?.accessToken, !text.isEmpty,
             text.utf8.allSatisfy({ $0 > 32 && $0 < 127 })
         else {
-            throw CoveyError(.failure, "\(origin.host) answers with no token for \(name)", retryable: false)
+            throw CoveyError(.failure, "\(origin.host) returned no token for \(name)", retryable: false)
         }
         let life = max(RegistryEndpoint.shortestLife, .seconds(min(decoded?.lifetime ?? 60, 86400)))
         return Token(header: "Bearer \(text)", until: asked + life * 9 / 10)
@@ -166,7 +166,7 @@ final class RegistryEndpoint: Sendable {
         if let user = credentials?.user, !user.isEmpty { form.append(("account", user)) }
         let sign = url.query() == nil ? "?" : "&"
         guard let full = URL(string: url.absoluteString + sign + FormText.encode(form)) else {
-            throw CoveyError(.failure, "\(name) names no address for tokens", retryable: false)
+            throw CoveyError(.failure, "\(name) gave an invalid token URL", retryable: false)
         }
         var request = HTTPRequest(url: full)
         if let credentials, !credentials.user.isEmpty { request.authorization = credentials.basic }
@@ -176,7 +176,7 @@ final class RegistryEndpoint: Sendable {
     private func refusal() -> CoveyError {
         CoveyError(
             .unauthenticated,
-            credentials == nil ? "\(name) wants credentials" : "\(name) does not take these credentials",
+            credentials == nil ? "\(name) requires credentials" : "\(name) rejected these credentials",
             remedy: "log in: covey registry login \(name)")
     }
 
@@ -186,7 +186,7 @@ final class RegistryEndpoint: Sendable {
         var policy = RetryPolicy(session.limits)
         while true {
             do {
-                return try await withDeadline(session.limits.answer, "asking \(name)") { try await body() }
+                return try await withDeadline(session.limits.answer, "contacting \(name)") { try await body() }
             } catch let failure as TransferFailure {
                 guard failure.isTransient, let pause = policy.pause(afterFailureWith: 0, asked: failure.pause) else {
                     throw failure.coveyError
@@ -216,7 +216,7 @@ final class RegistryEndpoint: Sendable {
         case let status: problem = HTTPProblem.of(status, answer, name: subject)
         }
         guard var error = problem as? CoveyError,
-            let bytes = try? await session.collect(answer, limit: 65536, what: "an answer"),
+            let bytes = try? await session.collect(answer, limit: 65536, what: "a response"),
             let complaint = try? JSONDecoder().decode(Complaints.self, from: Data(bytes)).errors.first
         else { return problem }
         let text = complaint.message ?? complaint.code ?? ""

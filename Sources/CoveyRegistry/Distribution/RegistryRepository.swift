@@ -22,7 +22,7 @@ struct RegistryRepository: Sendable {
             while text.hasSuffix("/") { text.removeLast() }
             guard let base = URL(string: text), HTTPOrigin(base) != nil else {
                 throw CoveyError(
-                    .invalid, "the mirror \(mirror) is no address of http or https", remedy: "see registry.mirrors")
+                    .invalid, "the mirror \(mirror) is not an HTTP or HTTPS URL", remedy: "see registry.mirrors")
             }
             endpoints.append(
                 RegistryEndpoint(base: base, name: base.text, session: session, credentials: nil))
@@ -42,7 +42,7 @@ struct RegistryRepository: Sendable {
         let scheme = plainHTTP || settings.plainHTTP.contains(registry) ? "http" : "https"
         let host = registry == "docker.io" ? dockerHost : registry
         guard let base = URL(string: "\(scheme)://\(host)"), HTTPOrigin(base) != nil else {
-            throw CoveyError(.invalid, "\(registry) is no host of a registry")
+            throw CoveyError(.invalid, "\(registry) is not a valid registry host")
         }
         return RegistryEndpoint(base: base, name: registry, session: session, credentials: credentials)
     }
@@ -57,7 +57,8 @@ struct RegistryRepository: Sendable {
             let second = try await manifest(chosen.digest.description, expected: chosen.digest, size: chosen.size)
             guard case .image(let image) = second.manifest else {
                 throw CoveyError(
-                    .unsupported, "the image's index leads to another index", remedy: "tell the one who published it")
+                    .unsupported, "the image's index refers to another index",
+                    remedy: "report this to the image's publisher")
             }
             return FoundManifest(manifest: image, digest: second.digest, bytes: second.bytes)
         }
@@ -80,12 +81,14 @@ struct RegistryRepository: Sendable {
         try await first { endpoint in
             let (bytes, type) = try await endpoint.manifest(reference.repository, selector)
             guard let digest = ContentDigest(hex: hexadecimal(SHA256.hash(data: bytes))) else {
-                throw CoveyError(.internalError, "a digest is not one")
+                throw CoveyError(.internalError, "invalid digest")
             }
             guard expected == nil || digest == expected, size == nil || size == Int64(bytes.count) else {
                 throw CoveyError(
-                    .corrupt, "\(endpoint.name) sends another manifest than \(selector): its digest is \(digest)",
-                    remedy: "the server, or one on the way to it, sends other bytes: tell the one who runs it")
+                    .corrupt,
+                    "\(endpoint.name) returned a manifest that does not match \(selector): its digest is "
+                        + "\(digest)",
+                    remedy: "the server or a proxy returned the wrong content: report this to its operator")
             }
             return (try Manifest.read(bytes, type: type), digest, bytes)
         }

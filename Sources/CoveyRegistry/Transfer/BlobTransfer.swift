@@ -65,7 +65,7 @@ package struct BlobTransfer: Sendable {
         _ url: String, to path: String, _ wanted: Wanted, session: HTTPSession,
         progress: @escaping Progress = { _, _ in }
     ) async throws -> Fetched {
-        guard let address = URL(string: url) else { throw CoveyError(.invalid, "\(url) is no address") }
+        guard let address = URL(string: url) else { throw CoveyError(.invalid, "\(url) is not a valid URL") }
         return try await fetch(to: path, wanted, progress: progress) { offset in
             var request = HTTPRequest(url: address)
             if offset > 0 { request.headers.append((name: "Range", value: "bytes=\(offset)-")) }
@@ -119,12 +119,12 @@ package struct BlobTransfer: Sendable {
             if file.size > 0 { try await pool.run { @Sendable () throws in try file.reset() } }
         case 206:
             guard ContentRange(answer.headers.first(name: "Content-Range"))?.first == file.size else {
-                throw CoveyError(.failure, "\(answer.url.text) sends another range than it was asked for")
+                throw CoveyError(.failure, "\(answer.url.text) returned the wrong byte range")
             }
         case 416:
             // What is there is not what it has.
             try await pool.run { @Sendable () throws in try file.reset() }
-            throw TransferFailure(description: "\(answer.url.text) has no such range", isTransient: true)
+            throw TransferFailure(description: "\(answer.url.text) rejected the byte range", isTransient: true)
         case let status: throw HTTPProblem.of(status, answer, name: wanted.name)
         }
         if let length = answer.headers.first(name: "Content-Length").flatMap({ Int64($0) }) {
@@ -150,8 +150,9 @@ package struct BlobTransfer: Sendable {
                 if now - window.start >= limits.slowWindow {
                     guard window.bytes >= limits.slowBytes else {
                         throw TransferFailure(
-                            description: "\(answer.url.text) brought \(window.bytes) bytes in "
-                                + "\(limits.slowWindow.text)", isTransient: true)
+                            description:
+                                "\(answer.url.text) sent only \(window.bytes) bytes in \(limits.slowWindow.text)",
+                            isTransient: true)
                     }
                     window = (now, 0)
                 }
@@ -178,12 +179,12 @@ package struct BlobTransfer: Sendable {
 
     private func verified(_ file: HashedFile, _ wanted: Wanted) async throws -> Fetched {
         let size = ByteCount(file.size)
-        guard let digest = file.digest() else { throw CoveyError(.internalError, "a digest is not one") }
+        guard let digest = file.digest() else { throw CoveyError(.internalError, "invalid digest") }
         if let expected = wanted.digest, digest != expected {
             try await pool.run { @Sendable () throws in try removeFile(file.path) }
             throw CoveyError(
-                .corrupt, "\(wanted.name) is not what it is said to be: its digest is \(digest)",
-                remedy: "the server, or one on the way to it, sends other bytes: try again, or tell the one who runs it"
+                .corrupt, "\(wanted.name) failed verification: its digest is \(digest)",
+                remedy: "the server or a proxy returned the wrong content: try again, or report this to its operator"
             )
         }
         try await pool.run { @Sendable () throws in try file.sync() }
@@ -195,7 +196,8 @@ package struct BlobTransfer: Sendable {
         let free = try await pool.run { @Sendable () throws in try FullDisk.free(in: parentFolder(path)) }
         guard free < bytes else { return }
         throw CoveyError(
-            .exhausted, "\(wanted.name) needs \(ByteCount(bytes).rounded), and \(ByteCount(free).rounded) are free",
+            .exhausted,
+            "\(wanted.name) needs \(ByteCount(bytes).rounded), but only \(ByteCount(free).rounded) are free",
             remedy: "free space on the file system of \(parentFolder(path)), or give the daemon another --root")
     }
 
@@ -208,9 +210,9 @@ package struct BlobTransfer: Sendable {
     private func wrongSize(_ wanted: Wanted, _ size: Int64?) -> CoveyError {
         CoveyError(
             .corrupt,
-            "\(wanted.name) is \(size.map { "\($0) bytes" } ?? "longer") and not the \(wanted.size?.bytes ?? 0) bytes "
-                + "that it is said to be",
-            remedy: "the server, or one on the way to it, sends other bytes: try again, or tell the one who runs it")
+            "\(wanted.name) is \(size.map { "\($0) bytes" } ?? "longer"), not the declared "
+                + "\(wanted.size?.bytes ?? 0) bytes",
+            remedy: "the server or a proxy returned the wrong content: try again, or report this to its operator")
     }
 }
 

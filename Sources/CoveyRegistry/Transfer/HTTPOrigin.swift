@@ -32,19 +32,20 @@ struct RedirectRule: Sendable {
     mutating func next(from url: URL, location: String?) throws(CoveyError) -> URL {
         guard left > 0 else {
             throw CoveyError(
-                .failure, "\(url.text) redirects without end", remedy: "check the registry's address, or its mirror's",
+                .failure, "\(url.text) redirects too many times",
+                remedy: "check the registry's address, or its mirror's",
                 retryable: false)
         }
         left -= 1
         guard let location, location.utf8.count <= 16384,
             let target = URL(string: location, relativeTo: url)?.absoluteURL, let origin = HTTPOrigin(target)
         else {
-            throw CoveyError(.failure, "\(url.text) redirects to no address of http or https", retryable: false)
+            throw CoveyError(.failure, "\(url.text) redirects to a URL that is not HTTP or HTTPS", retryable: false)
         }
         guard !(url.scheme == "https" && origin.scheme == "http") else {
             throw CoveyError(
                 .failure, "\(url.text) redirects from TLS to plain http at \(origin.host)",
-                remedy: "tell the one who runs the registry: nothing is sent there without TLS", retryable: false)
+                remedy: "report this to the registry's operator; the redirect was not followed", retryable: false)
         }
         return target
     }
@@ -53,7 +54,7 @@ struct RedirectRule: Sendable {
 extension URL {
     /// Scheme, host and path: what follows may hold a signature.
     var text: String {
-        guard let origin = HTTPOrigin(self) else { return "an address" }
+        guard let origin = HTTPOrigin(self) else { return "a URL" }
         let standard = origin.scheme == "https" ? 443 : 80
         return "\(origin.scheme)://\(origin.host)\(origin.port == standard ? "" : ":\(origin.port)")\(path())"
     }

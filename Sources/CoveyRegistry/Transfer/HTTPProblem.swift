@@ -10,21 +10,22 @@ enum HTTPProblem {
         switch status {
         case 401:
             return CoveyError(
-                .unauthenticated, "\(host) wants credentials for \(name)",
+                .unauthenticated, "\(host) requires credentials for \(name)",
                 remedy: "log in: covey registry login \(host)")
         case 403:
             return CoveyError(
-                .denied, "\(host) refuses \(name)", remedy: "log in as one who may: covey registry login \(host)")
+                .denied, "\(host) denied access to \(name)",
+                remedy: "log in as a user with access: covey registry login \(host)")
         case 404, 410: return CoveyError.notFound("file", name, remedy: "check its name and the server: \(host)")
         case 408, 425, 429, 500, 502...599:
             return TransferFailure(
-                description: "\(answer.url.text) answers \(status)", isTransient: true,
+                description: "\(answer.url.text) returned \(status)", isTransient: true,
                 pause: retryAfter(answer.headers.first(name: "Retry-After")),
                 remedy: status == 429
-                    ? "\(host) limits how often it is asked: wait, or log in (covey registry login)"
-                    : "try again later: \(host) has trouble")
+                    ? "\(host) is rate limiting requests: wait, or log in (covey registry login)"
+                    : "try again later: \(host) reported a server error")
         case let other:
-            return CoveyError(.failure, "\(answer.url.text) answers \(other)", retryable: false)
+            return CoveyError(.failure, "\(answer.url.text) returned \(other)", retryable: false)
         }
     }
 

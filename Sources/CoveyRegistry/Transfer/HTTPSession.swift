@@ -45,7 +45,7 @@ package final class HTTPSession: Sendable {
         for file in files {
             do { roots += try NIOSSLCertificate.fromPEMFile(file) } catch {
                 throw CoveyError(
-                    .invalid, "\(file) holds no certificates", remedy: "put PEM certificates there", cause: error)
+                    .invalid, "\(file) contains no certificates", remedy: "put PEM certificates there", cause: error)
             }
         }
         if !roots.isEmpty { tls.additionalTrustRoots = [.certificates(roots)] }
@@ -97,7 +97,7 @@ package final class HTTPSession: Sendable {
     /// Errors: ``TransferFailure``, ``CoveyError`` for a redirect that is not followed.
     func send(_ request: HTTPRequest) async throws -> HTTPAnswer {
         guard let first = HTTPOrigin(request.url) else {
-            throw CoveyError(.invalid, "\(request.url.text) is no address of http or https")
+            throw CoveyError(.invalid, "\(request.url.text) is not an HTTP or HTTPS URL")
         }
         var rule = RedirectRule(limit: limits.redirects)
         var url = request.url
@@ -124,7 +124,7 @@ package final class HTTPSession: Sendable {
                     status: Int(answer.status.code), headers: answer.headers, url: url, body: answer.body)
             }
             guard request.body == nil else {
-                throw CoveyError(.failure, "\(url.text) redirects a request that is not repeated elsewhere")
+                throw CoveyError(.failure, "\(url.text) redirected a request with a body, which is not supported")
             }
             url = try rule.next(from: url, location: answer.headers.first(name: "Location"))
         }
@@ -138,7 +138,7 @@ package final class HTTPSession: Sendable {
                 guard bytes.count + part.readableBytes <= limit else {
                     throw CoveyError(
                         .exhausted, "\(what) at \(answer.url.text) is larger than \(ByteCount(Int64(limit)).rounded)",
-                        remedy: "use another image: this one is beyond what Covey takes", retryable: false)
+                        remedy: "use another image: this one exceeds Covey's limits", retryable: false)
                 }
                 bytes += part.readableBytesView
             }

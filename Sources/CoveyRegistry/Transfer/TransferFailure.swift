@@ -28,8 +28,8 @@ struct TransferFailure: Error, CustomStringConvertible {
         if error is NIOSSLError || error is NIOSSLExtraError {
             return TransferFailure(
                 description: "TLS with \(url.host() ?? "the server") failed", isTransient: false,
-                remedy: "where a private authority signed its certificate, give that one (registry.ca, or "
-                    + "/etc/containers/certs.d/HOST/ca.crt); where it serves plain http, say so: --plain-http",
+                remedy: "for a private CA, add its certificate (registry.ca, or "
+                    + "/etc/containers/certs.d/HOST/ca.crt); for a registry without TLS, use --plain-http",
                 cause: tlsText(error))
         }
         return TransferFailure(
@@ -53,16 +53,16 @@ struct TransferFailure: Error, CustomStringConvertible {
 
     private static func text(_ error: any Error) -> String {
         if let http = error as? HTTPClientError {
-            if http == .readTimeout { return "no byte came in time" }
-            if http == .connectTimeout { return "no connection in time" }
-            if http == .remoteConnectionClosed { return "the connection was cut" }
+            if http == .readTimeout { return "the read timed out" }
+            if http == .connectTimeout { return "the connection timed out" }
+            if http == .remoteConnectionClosed { return "the connection was interrupted" }
             return http.shortDescription
         }
         if let failure = error as? NIOConnectionError {
-            return failure.connectionErrors.first.map { text($0.error) } ?? "no host of this name was found"
+            return failure.connectionErrors.first.map { text($0.error) } ?? "the host name could not be resolved"
         }
         if let failure = error as? IOError { return String(cString: strerror(failure.errnoCode)).lowercased() }
-        if error is SocketAddressError { return "no host of this name was found" }
+        if error is SocketAddressError { return "the host name could not be resolved" }
         return "\(error)"
     }
 }

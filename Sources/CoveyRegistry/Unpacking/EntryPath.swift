@@ -16,14 +16,14 @@ struct EntryPath: Hashable, Sendable {
             let text = String(decoding: bytes.prefix(120), as: UTF8.self)
             return CoveyError(
                 .corrupt, "a layer has the path \"\(text)\(bytes.count > 120 ? "…" : "")\", which \(why)",
-                remedy: "do not use this image, or ask the one who published it")
+                remedy: "do not use this image, or contact its publisher")
         }
         let parts = bytes.split(separator: 47).map { Array($0) }.filter { $0 != [46] }
-        guard !parts.contains([46, 46]) else { throw refusal("leads out of the image") }
-        guard !bytes.contains(0) else { throw refusal("has a zero byte") }
-        guard parts.allSatisfy({ $0.count <= 255 }) else { throw refusal("has a part of more than 255 bytes") }
+        guard !parts.contains([46, 46]) else { throw refusal("escapes the image") }
+        guard !bytes.contains(0) else { throw refusal("contains a NUL byte") }
+        guard parts.allSatisfy({ $0.count <= 255 }) else { throw refusal("has a component longer than 255 bytes") }
         guard bytes.count <= EntryPath.longest else { throw refusal("is longer than \(EntryPath.longest) bytes") }
-        guard parts.count <= depth else { throw refusal("is deeper than \(depth) folders") }
+        guard parts.count <= depth else { throw refusal("is deeper than \(depth) directories") }
         self.parts = parts
     }
 
@@ -52,7 +52,8 @@ enum Whiteout: Hashable, Sendable {
         let hidden = Array(name.dropFirst(prefix.count))
         guard !hidden.isEmpty, hidden != [46], hidden != [46, 46] else {
             throw CoveyError(
-                .corrupt, "a layer has a whiteout of no name", remedy: "do not use this image, or ask its publisher")
+                .corrupt, "a layer has a whiteout without a name",
+                remedy: "do not use this image, or contact its publisher")
         }
         return .name(hidden)
     }

@@ -47,10 +47,10 @@ final class LayerArchive {
     /// `hashes` enables ``finishDigest(_:)``.
     init(descriptor: Int32, name: String, hashes: Bool = false) throws {
         hash = hashes ? SHA256() : nil
-        guard let stream = archive_read_new() else { throw CoveyError(.exhausted, "no memory to read \(name)") }
+        guard let stream = archive_read_new() else { throw CoveyError(.exhausted, "not enough memory to read \(name)") }
         guard let archive = archive_read_new() else {
             archive_read_free(stream)
-            throw CoveyError(.exhausted, "no memory to read \(name)")
+            throw CoveyError(.exhausted, "not enough memory to read \(name)")
         }
         self.archive = archive
         self.stream = stream
@@ -70,7 +70,8 @@ final class LayerArchive {
         // A stream within a stream within a stream is how a bomb of a few bytes is made.
         guard archive_filter_count(stream) <= 2 else {
             throw CoveyError(
-                .corrupt, "\(name) is compressed more than once", remedy: "do not use this image, or ask its publisher")
+                .corrupt, "\(name) is compressed more than once",
+                remedy: "do not use this image, or contact its publisher")
         }
         var entry: OpaquePointer?
         let first = archive_read_next_header(stream, &entry)
@@ -120,7 +121,7 @@ final class LayerArchive {
         var buffer: UnsafeRawPointer?
         while padding == nil {
             try cancellation.check()
-            guard read(&buffer) >= 0 else { throw corrupt("cannot be read to its end") }
+            guard read(&buffer) >= 0 else { throw corrupt("cannot be read completely") }
             guard streamed <= limit else { throw corrupt("has too much data after its last entry") }
         }
         return hash.flatMap { ContentDigest(hex: hexadecimal($0.finalize())) }
@@ -168,7 +169,7 @@ final class LayerArchive {
         case 0o040000: return .folder
         case 0o120000:
             guard let target = bytes(archive_entry_symlink(entry)), !target.isEmpty else {
-                throw corrupt("has a symbolic link to nothing")
+                throw corrupt("has a symbolic link without a target")
             }
             return .symbolicLink(to: target)
         case 0o060000, 0o020000:
@@ -176,7 +177,7 @@ final class LayerArchive {
                 isBlock: type == 0o060000, major: UInt32(truncatingIfNeeded: archive_entry_rdevmajor(entry)),
                 minor: UInt32(truncatingIfNeeded: archive_entry_rdevminor(entry)))
         case 0o010000: return .pipe
-        case let other: throw corrupt("has an entry of the unknown kind \(String(other, radix: 8))")
+        case let other: throw corrupt("has an entry of unknown type \(String(other, radix: 8))")
         }
     }
 
@@ -199,7 +200,9 @@ final class LayerArchive {
     }
 
     private func identity(_ number: Int64) throws -> UInt32 {
-        guard let value = UInt32(exactly: number), value != .max else { throw corrupt("has an owner \(number)") }
+        guard let value = UInt32(exactly: number), value != .max else {
+            throw corrupt("has an invalid owner \(number)")
+        }
         return value
     }
 
@@ -215,6 +218,6 @@ final class LayerArchive {
     }
 
     private func corrupt(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "\(name) \(why)", remedy: "do not use this image, or ask the one who published it")
+        CoveyError(.corrupt, "\(name) \(why)", remedy: "do not use this image, or contact its publisher")
     }
 }

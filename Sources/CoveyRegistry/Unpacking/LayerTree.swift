@@ -87,8 +87,8 @@ final class LayerTree {
     /// Makes a hard link to what the tree has under a path. Errors: ``ErrorCode/corrupt`` where nothing is there.
     func link(_ target: EntryPath, in folder: OpenFolder, _ name: [CChar], path: EntryPath) throws {
         let missing = CoveyError(
-            .corrupt, "a layer links \(path.text) to \(target.text), which is no file of the image",
-            remedy: "do not use this image, or ask the one who published it")
+            .corrupt, "a layer links \(path.text) to \(target.text), which is not a file in the image",
+            remedy: "do not use this image, or contact its publisher")
         guard let targetName = target.name?.cString else { throw missing }
         let parents = target.parts.dropLast()
         let from: OpenFolder
@@ -155,10 +155,10 @@ final class LayerTree {
             let error = SystemError("openat2", shown(path))
             if error.isErrno(ENOENT) { return nil }
             guard error.isErrno(ENOTDIR) || error.isErrno(ELOOP) || error.isErrno(EXDEV) else { throw error }
-            throw refusal(path, "is no folder")
+            throw refusal(path, "is not a directory")
         }
         let folder = try OpenFolder(FileDescriptor(owning: opened))
-        guard try isWithinDepth(folder) else { throw refusal(path, "leads deeper than \(limits.depth) folders") }
+        guard try isWithinDepth(folder) else { throw refusal(path, "is deeper than \(limits.depth) directories") }
         return folder
     }
 
@@ -166,7 +166,7 @@ final class LayerTree {
     /// and deeper with each layer, until nobody could remove it any more.
     private func isWithinDepth(_ folder: OpenFolder) throws -> Bool {
         var real = [CChar](repeating: 0, count: 4096)
-        let length = try check("readlink", "a folder of the image") {
+        let length = try check("readlink", "a directory of the image") {
             readlink("/proc/self/fd/\(folder.descriptor.raw)", &real, real.count - 1)
         }
         let inside = real.prefix(length).dropFirst(rootPath.utf8.count)
@@ -188,7 +188,7 @@ final class LayerTree {
                 let error = SystemError("mkdirat", shown(name))
                 guard error.isErrno(EEXIST) else { throw error }
                 // A link that leads nowhere.
-                throw refusal(Array(path.joined(separator: [47])).cString, "is no folder")
+                throw refusal(Array(path.joined(separator: [47])).cString, "is not a directory")
             }
             try check("fchmodat", shown(name)) { fchmodat(raw, name, LayerTree.folderMode, 0) }
             if above !== root { try above.restoreTimes() }
@@ -197,7 +197,7 @@ final class LayerTree {
             guard try isWithinDepth(made) else {
                 try check("unlinkat", shown(name)) { unlinkat(raw, name, AT_REMOVEDIR) }
                 throw refusal(
-                    Array(path.joined(separator: [47])).cString, "leads deeper than \(limits.depth) folders")
+                    Array(path.joined(separator: [47])).cString, "is deeper than \(limits.depth) directories")
             }
             made.setTimes(timespec())
             try made.restoreTimes()
@@ -215,7 +215,7 @@ final class LayerTree {
 
     private func refusal(_ path: [CChar], _ why: String) -> CoveyError {
         CoveyError(
-            .corrupt, "a layer puts something below \(shown(path)), which \(why)",
-            remedy: "do not use this image, or ask the one who published it")
+            .corrupt, "a layer has an entry under \(shown(path)), which \(why)",
+            remedy: "do not use this image, or contact its publisher")
     }
 }

@@ -13,7 +13,7 @@ final class OpenFolder {
     init(_ descriptor: consuming FileDescriptor) throws(SystemError) {
         var information = stat()
         let raw = descriptor.raw
-        try check("fstat", "a folder of the image") { fstat(raw, &information) }
+        try check("fstat", "a directory of the image") { fstat(raw, &information) }
         number = UInt64(information.st_ino)
         times = [information.st_atim, information.st_mtim]
         self.descriptor = descriptor
@@ -25,7 +25,7 @@ final class OpenFolder {
     /// Sets the times.
     func restoreTimes() throws(SystemError) {
         let raw = descriptor.raw
-        try check("futimens", "a folder of the image") { futimens(raw, times) }
+        try check("futimens", "a directory of the image") { futimens(raw, times) }
     }
 
     /// What lies under a name, a link itself; nil for nothing.

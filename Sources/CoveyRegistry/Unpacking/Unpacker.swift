@@ -60,7 +60,7 @@ final class Unpacker {
     ) throws {
         let path = try EntryPath(entry.path, depth: limits.depth)
         guard let last = path.name else {
-            guard entry.kind == .folder else { throw corrupt(layer, "puts something else in place of /") }
+            guard entry.kind == .folder else { throw corrupt(layer, "replaces / with a non-directory") }
             return try describe(try tree.rootFolder(), entry, path)
         }
         if Whiteout.isPlumbing(last) { return }
@@ -88,7 +88,9 @@ final class Unpacker {
             tree.touch(folder, name)
             return try write(entry, archive, folder, name, path, layer, cancellation, tick)
         case .symbolicLink(let target):
-            guard target.count < 4096, !target.contains(0) else { throw corrupt(layer, "has a link of too many bytes") }
+            guard target.count < 4096, !target.contains(0) else {
+                throw corrupt(layer, "has an invalid or oversized link target")
+            }
             _ = try tree.makeWay(in: folder, name, forFolder: false)
             try check("symlinkat", path.text) { symlinkat(target.cString, raw, name) }
         case .device(let isBlock, let major, let minor):
@@ -98,7 +100,7 @@ final class Unpacker {
                 let error = SystemError("mknodat", path.text)
                 guard error.isErrno(EPERM) else { throw error }
                 throw CoveyError(
-                    .denied, "\(layer) has the device \(path.text), and this daemon may make none",
+                    .denied, "\(layer) contains the device \(path.text), which this daemon is not permitted to create",
                     remedy: "run the daemon as root with CAP_MKNOD")
             }
         case .pipe:
@@ -135,7 +137,7 @@ final class Unpacker {
             try archive.content { offset, piece in
                 try cancellation.check()
                 guard offset >= 0, offset + Int64(piece.count) <= entry.size else {
-                    throw corrupt(layer, "has more bytes of \(path.text) than it says")
+                    throw corrupt(layer, "has more data for \(path.text) than its header declares")
                 }
                 var written = 0
                 while written < piece.count {
@@ -174,7 +176,8 @@ final class Unpacker {
                 let error = SystemError("setxattr", "\(path.text) \(shown(attribute))")
                 guard error.isErrno(ENOTSUP) || error.isErrno(EPERM) else { throw error }
                 throw CoveyError(
-                    .unsupported, "\(path.text) has the attribute \(shown(attribute)), which cannot be kept here",
+                    .unsupported,
+                    "\(path.text) has the attribute \(shown(attribute)), which cannot be stored on this host",
                     remedy: "give the daemon a --root on ext4 or XFS, and run it as root", cause: error)
             }
         }
@@ -188,13 +191,13 @@ final class Unpacker {
 
     private func limit(_ what: String, _ layer: String) -> CoveyError {
         CoveyError(
-            .exhausted, "\(layer) has \(what), which is beyond the limit",
-            remedy: "do not use this image; where it has to be so large, unpack it yourself and use image register",
+            .exhausted, "\(layer) has \(what), which exceeds the limit",
+            remedy: "use a smaller image, or unpack it yourself and use image register",
             retryable: false)
     }
 
     private func corrupt(_ layer: String, _ why: String) -> CoveyError {
-        CoveyError(.corrupt, "\(layer) \(why)", remedy: "do not use this image, or ask the one who published it")
+        CoveyError(.corrupt, "\(layer) \(why)", remedy: "do not use this image, or contact its publisher")
     }
 }
 
