@@ -1,4 +1,4 @@
-/// Catalogs: signed lists of images and kernels that the configuration names.
+/// Catalogs: signed lists of images and kernels, set in the daemon's configuration.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -68,7 +68,7 @@ extension Covey_V1_Catalogs {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the catalogs anew and lists what they offer for this host.
+        /// > Reloads the catalogs and lists their entries for this host's architecture.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListCatalogEntriesRequest` messages.
@@ -95,7 +95,7 @@ extension Covey_V1_Catalogs {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the catalogs anew and lists what they offer for this host.
+        /// > Reloads the catalogs and lists their entries for this host's architecture.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListCatalogEntriesRequest` message.
@@ -120,7 +120,7 @@ extension Covey_V1_Catalogs {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the catalogs anew and lists what they offer for this host.
+        /// > Reloads the catalogs and lists their entries for this host's architecture.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListCatalogEntriesRequest` message.
@@ -199,7 +199,7 @@ extension Covey_V1_Catalogs {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the catalogs anew and lists what they offer for this host.
+        /// > Reloads the catalogs and lists their entries for this host's architecture.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListCatalogEntriesRequest` message.
@@ -239,7 +239,7 @@ extension Covey_V1_Catalogs {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reads the catalogs anew and lists what they offer for this host.
+        /// > Reloads the catalogs and lists their entries for this host's architecture.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListCatalogEntriesRequest` message.
@@ -278,7 +278,7 @@ extension Covey_V1_Catalogs.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reads the catalogs anew and lists what they offer for this host.
+    /// > Reloads the catalogs and lists their entries for this host's architecture.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListCatalogEntriesRequest` message.
@@ -311,7 +311,7 @@ extension Covey_V1_Catalogs.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reads the catalogs anew and lists what they offer for this host.
+    /// > Reloads the catalogs and lists their entries for this host's architecture.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Catalogs: signed lists of images and kernels that the configuration names.
+/// Catalogs: signed lists of images and kernels, set in the daemon's configuration.
 
 package import SwiftProtobuf
 
@@ -116,7 +116,7 @@ package nonisolated struct Covey_V1_ListCatalogEntriesRequest: Sendable {
 
   package var tenant: String = String()
 
-  /// Absent is all of them.
+  /// Default: all catalogs.
   package var catalog: String {
     get {_catalog ?? String()}
     set {_catalog = newValue}
@@ -126,10 +126,10 @@ package nonisolated struct Covey_V1_ListCatalogEntriesRequest: Sendable {
   /// Clears the value of `catalog`. Subsequent reads from it will return its default value.
   package mutating func clearCatalog() {self._catalog = nil}
 
-  /// Entries of these kinds; empty is all.
+  /// Kinds to list. Default: all.
   package var kinds: [Covey_V1_CatalogEntryKind] = []
 
-  /// Also catalogs without a key, or over plain HTTP.
+  /// Allows catalogs without a key, and plain HTTP.
   package var insecure: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// What every service of Covey shares: metadata, conditions, errors, enumerations.
+/// Types shared by all services: metadata, conditions, errors and enumerations.
 
 // DO NOT EDIT.
 // swift-format-ignore-file

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// What every service of Covey shares: metadata, conditions, errors, enumerations.
+/// Types shared by all services: metadata, conditions, errors and enumerations.
 
 package import SwiftProtobuf
 
@@ -22,48 +22,48 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// What kind of failure it was.
+/// The category of an error.
 package nonisolated enum Covey_V1_ErrorCode: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// The request can never work as it is.
+  /// The request is invalid.
   case invalid // = 1
 
-  /// The named thing is not there.
+  /// The resource does not exist.
   case notFound // = 2
 
-  /// The thing exists already, or is in a state that forbids it.
+  /// The resource already exists, or its state does not allow the request.
   case conflict // = 3
 
-  /// No daemon, no store, no access at the moment.
+  /// The daemon, the store or another dependency is temporarily unavailable.
   case unavailable // = 4
 
-  /// The caller may not.
+  /// The caller lacks permission.
   case denied // = 5
 
-  /// The caller is not known.
+  /// The caller is not authenticated.
   case unauthenticated // = 6
 
-  /// Disk, memory, address, quota or capacity is used up.
+  /// Disk space, memory, addresses, quota or capacity are exhausted.
   case exhausted // = 7
 
-  /// A wait has ended without its result.
+  /// The deadline expired.
   case deadline // = 8
 
-  /// Somebody took the request back.
+  /// The request was cancelled.
   case cancelled // = 9
 
-  /// The write may or may not have happened; repeat it with the same request id.
+  /// The write may or may not have happened; repeat it with the same request ID.
   case outcomeUnknown // = 10
 
-  /// This host, driver or program cannot do it.
+  /// This host, driver or version does not support the request.
   case unsupported // = 11
 
   /// Stored or received data is damaged.
   case corrupt // = 12
 
-  /// The work was tried and failed.
+  /// The operation failed.
   case failure // = 13
 
   /// A defect in Covey.
@@ -217,7 +217,7 @@ package nonisolated enum Covey_V1_Architecture: SwiftProtobuf.Enum, Swift.CaseIt
 
 }
 
-/// Whether an image or kernel can be used.
+/// The state of an image, kernel, volume or snapshot.
 package nonisolated enum Covey_V1_ArtifactState: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -314,7 +314,7 @@ package nonisolated enum Covey_V1_Accelerator: SwiftProtobuf.Enum, Swift.CaseIte
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// KVM where it works, else TCG.
+  /// KVM if available, otherwise TCG emulation.
   case auto // = 1
   case kvm // = 2
   case tcg // = 3
@@ -354,7 +354,7 @@ package nonisolated enum Covey_V1_Accelerator: SwiftProtobuf.Enum, Swift.CaseIte
 
 }
 
-/// What something is about.
+/// Identifies a resource.
 package nonisolated struct Covey_V1_ResourceReference: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -370,7 +370,7 @@ package nonisolated struct Covey_V1_ResourceReference: Sendable {
   package init() {}
 }
 
-/// The one error; it travels in the details of a gRPC status and in the status of resources.
+/// An error, as carried in gRPC status details and in the status of resources.
 package nonisolated struct Covey_V1_Error: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -378,10 +378,10 @@ package nonisolated struct Covey_V1_Error: Sendable {
 
   package var code: Covey_V1_ErrorCode = .unspecified
 
-  /// What failed on what.
+  /// What failed, and on which resource.
   package var message: String = String()
 
-  /// What the user can do.
+  /// A suggested fix.
   package var remedy: String {
     get {_remedy ?? String()}
     set {_remedy = newValue}
@@ -414,7 +414,7 @@ package nonisolated struct Covey_V1_Error: Sendable {
   fileprivate var _resource: Covey_V1_ResourceReference? = nil
 }
 
-/// Something seen of a resource.
+/// One observed aspect of a resource's state.
 package nonisolated struct Covey_V1_Condition: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -424,10 +424,10 @@ package nonisolated struct Covey_V1_Condition: Sendable {
 
   package var state: Covey_V1_ConditionState = .unspecified
 
-  /// One word in CamelCase for programs.
+  /// A machine-readable reason in CamelCase.
   package var reason: String = String()
 
-  /// A sentence for people.
+  /// A human-readable explanation.
   package var message: String = String()
 
   package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
@@ -446,13 +446,13 @@ package nonisolated struct Covey_V1_Condition: Sendable {
   fileprivate var _since: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
-/// What every resource has.
+/// Fields common to all resources.
 package nonisolated struct Covey_V1_Metadata: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// A UUID of version 7.
+  /// A version 7 UUID.
   package var id: String = String()
 
   /// Unique within tenant and kind.
@@ -471,7 +471,7 @@ package nonisolated struct Covey_V1_Metadata: Sendable {
   /// Clears the value of `createdAt`. Subsequent reads from it will return its default value.
   package mutating func clearCreatedAt() {self._createdAt = nil}
 
-  /// Raised with each change of the spec.
+  /// Incremented with each change of the spec.
   package var generation: Int64 = 0
 
   /// The spec's revision in the store.

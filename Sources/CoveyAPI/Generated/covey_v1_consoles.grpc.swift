@@ -68,8 +68,8 @@ extension Covey_V1_Consoles {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-        /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+        /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+        /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ConsoleRequest` messages.
@@ -96,8 +96,8 @@ extension Covey_V1_Consoles {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-        /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+        /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+        /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ConsoleRequest` messages.
@@ -122,8 +122,8 @@ extension Covey_V1_Consoles {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-        /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+        /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+        /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_ConsoleRequest` messages.
@@ -197,8 +197,8 @@ extension Covey_V1_Consoles {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-        /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+        /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+        /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ConsoleRequest` messages.
@@ -238,8 +238,8 @@ extension Covey_V1_Consoles {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-        /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+        /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+        /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ConsoleRequest` messages.
@@ -276,8 +276,8 @@ extension Covey_V1_Consoles.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-    /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+    /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+    /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_ConsoleRequest` messages.
@@ -308,8 +308,8 @@ extension Covey_V1_Consoles.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to a machine's serial console: what is kept of it, then what comes, until the machine has ended or the
-    /// > caller leaves. The first request is `start`, the first response `seat`. Any number of callers read, one writes.
+    /// > Streams a VM's serial console, recorded output first, until the VM stops or the caller disconnects. The first
+    /// > request is `start` and the first response is `seat`. Any number of callers can read; one can write.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

@@ -34,16 +34,16 @@ package nonisolated struct Covey_V1_ConsoleStart: Sendable {
 
   package var tenant: String = String()
 
-  /// The machine.
+  /// The VM's name or ID.
   package var name: String = String()
 
-  /// Does not ask to write.
+  /// Does not request the writer lock.
   package var readOnly: Bool = false
 
-  /// Takes writing from who has it.
+  /// Takes the writer lock from its holder.
   package var take: Bool = false
 
-  /// At most so many of the newest bytes of what is kept; absent is the server's choice.
+  /// Maximum number of recorded bytes to replay. Default: chosen by the server.
   package var recent: Int64 {
     get {_recent ?? 0}
     set {_recent = newValue}
@@ -53,7 +53,7 @@ package nonisolated struct Covey_V1_ConsoleStart: Sendable {
   /// Clears the value of `recent`. Subsequent reads from it will return its default value.
   package mutating func clearRecent() {self._recent = nil}
 
-  /// Who the caller is, for others that want to write.
+  /// Identifies the caller to other clients that request the writer lock.
   package var who: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -78,7 +78,7 @@ package nonisolated struct Covey_V1_ConsoleRequest: Sendable {
     set {request = .start(newValue)}
   }
 
-  /// Bytes for the console; those of a caller that does not write are dropped.
+  /// Console input. Dropped unless the caller holds the writer lock.
   package var input: Data {
     get {
       if case .input(let v)? = request {return v}
@@ -91,7 +91,7 @@ package nonisolated struct Covey_V1_ConsoleRequest: Sendable {
 
   package nonisolated enum OneOf_Request: Equatable, Sendable {
     case start(Covey_V1_ConsoleStart)
-    /// Bytes for the console; those of a caller that does not write are dropped.
+    /// Console input. Dropped unless the caller holds the writer lock.
     case input(Data)
 
   }
@@ -99,16 +99,16 @@ package nonisolated struct Covey_V1_ConsoleRequest: Sendable {
   package init() {}
 }
 
-/// Who writes.
+/// The state of the console's writer lock.
 package nonisolated struct Covey_V1_ConsoleSeat: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Whether the caller does.
+  /// Whether the caller holds the lock.
   package var writes: Bool = false
 
-  /// Who does; absent where nobody does.
+  /// The holder of the lock, if any.
   package var writer: String {
     get {_writer ?? String()}
     set {_writer = newValue}
@@ -132,7 +132,7 @@ package nonisolated struct Covey_V1_ConsoleResponse: Sendable {
 
   package var response: Covey_V1_ConsoleResponse.OneOf_Response? = nil
 
-  /// At first, and at each change.
+  /// Sent first, and whenever the lock changes hands.
   package var seat: Covey_V1_ConsoleSeat {
     get {
       if case .seat(let v)? = response {return v}
@@ -149,7 +149,7 @@ package nonisolated struct Covey_V1_ConsoleResponse: Sendable {
     set {response = .data(newValue)}
   }
 
-  /// What was kept has been sent.
+  /// All recorded output has been sent.
   package var caughtUp: Bool {
     get {
       if case .caughtUp(let v)? = response {return v}
@@ -161,10 +161,10 @@ package nonisolated struct Covey_V1_ConsoleResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Response: Equatable, Sendable {
-    /// At first, and at each change.
+    /// Sent first, and whenever the lock changes hands.
     case seat(Covey_V1_ConsoleSeat)
     case data(Data)
-    /// What was kept has been sent.
+    /// All recorded output has been sent.
     case caughtUp(Bool)
 
   }

@@ -1,4 +1,4 @@
-/// What happened: written with each change that tells of it, kept for 24 hours.
+/// Events, stored with the change they describe and retained for 24 hours.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -82,7 +82,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Events in the order of their last times.
+        /// > Lists events, ordered by `last_seen`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListEventsRequest` messages.
@@ -100,7 +100,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The events so far and then each new one, and each repetition with its new count.
+        /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_WatchEventsRequest` messages.
@@ -127,7 +127,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Events in the order of their last times.
+        /// > Lists events, ordered by `last_seen`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListEventsRequest` message.
@@ -145,7 +145,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The events so far and then each new one, and each repetition with its new count.
+        /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchEventsRequest` message.
@@ -170,7 +170,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Events in the order of their last times.
+        /// > Lists events, ordered by `last_seen`.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListEventsRequest` message.
@@ -188,7 +188,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The events so far and then each new one, and each repetition with its new count.
+        /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_WatchEventsRequest` message.
@@ -307,7 +307,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Events in the order of their last times.
+        /// > Lists events, ordered by `last_seen`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListEventsRequest` message.
@@ -330,7 +330,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The events so far and then each new one, and each repetition with its new count.
+        /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchEventsRequest` message.
@@ -370,7 +370,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Events in the order of their last times.
+        /// > Lists events, ordered by `last_seen`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListEventsRequest` message.
@@ -404,7 +404,7 @@ extension Covey_V1_Events {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The events so far and then each new one, and each repetition with its new count.
+        /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchEventsRequest` message.
@@ -441,7 +441,7 @@ extension Covey_V1_Events.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Events in the order of their last times.
+    /// > Lists events, ordered by `last_seen`.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListEventsRequest` message.
@@ -470,7 +470,7 @@ extension Covey_V1_Events.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The events so far and then each new one, and each repetition with its new count.
+    /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_WatchEventsRequest` message.
@@ -501,7 +501,7 @@ extension Covey_V1_Events.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Events in the order of their last times.
+    /// > Lists events, ordered by `last_seen`.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -534,7 +534,7 @@ extension Covey_V1_Events.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The events so far and then each new one, and each repetition with its new count.
+    /// > Streams existing events, then new ones. A repeated event is sent again with its new count.
     ///
     /// - Parameters:
     ///   - message: request message to send.

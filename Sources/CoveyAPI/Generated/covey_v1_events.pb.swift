@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// What happened: written with each change that tells of it, kept for 24 hours.
+/// Events, stored with the change they describe and retained for 24 hours.
 
 package import SwiftProtobuf
 
@@ -178,7 +178,7 @@ package nonisolated struct Covey_V1_Event: @unchecked Sendable {
     set {_uniqueStorage()._message = newValue}
   }
 
-  /// How often it happened.
+  /// The number of occurrences.
   package var count: Int64 {
     get {_storage._count}
     set {_uniqueStorage()._count = newValue}
@@ -214,10 +214,10 @@ package nonisolated struct Covey_V1_EventFilter: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// A machine's name or id; empty is everything.
+  /// A VM's name or ID. Default: all resources.
   package var vm: String = String()
 
-  /// Nothing whose last time is older.
+  /// Excludes events last seen before this time.
   package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
     get {_since ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
     set {_since = newValue}
@@ -227,7 +227,7 @@ package nonisolated struct Covey_V1_EventFilter: Sendable {
   /// Clears the value of `since`. Subsequent reads from it will return its default value.
   package mutating func clearSince() {self._since = nil}
 
-  /// Empty is all.
+  /// Default: all reasons.
   package var reasons: [Covey_V1_EventReason] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

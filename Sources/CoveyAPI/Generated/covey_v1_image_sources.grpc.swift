@@ -1,4 +1,4 @@
-/// Where images come from besides registries and Debian.
+/// Image sources other than registries and Debian.
 
 // DO NOT EDIT.
 // swift-format-ignore-file

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Where images come from besides registries and Debian.
+/// Image sources other than registries and Debian.
 
 package import SwiftProtobuf
 
@@ -26,7 +26,7 @@ package nonisolated enum Covey_V1_InitSystem: SwiftProtobuf.Enum, Swift.CaseIter
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// There is none: the agent is PID 1.
+  /// No init system: the guest agent is PID 1.
   case none // = 1
   case systemd // = 2
   case openrc // = 3
@@ -74,7 +74,7 @@ package nonisolated enum Covey_V1_InitSystem: SwiftProtobuf.Enum, Swift.CaseIter
 
 }
 
-/// A list that may be absent.
+/// A list of strings that distinguishes unset from empty.
 package nonisolated struct Covey_V1_Words: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -87,7 +87,7 @@ package nonisolated struct Covey_V1_Words: Sendable {
   package init() {}
 }
 
-/// What a user says of an image's programs in place of what would be found.
+/// Overrides for an image's detected configuration.
 package nonisolated struct Covey_V1_ImageChoices: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -198,12 +198,12 @@ package nonisolated struct Covey_V1_CatalogReference: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Empty is the first catalog that has it.
+  /// Default: the first catalog that has the entry.
   package var catalog: String = String()
 
   package var name: String = String()
 
-  /// Also a catalog without a key, or over plain HTTP.
+  /// Allows catalogs without a key, and plain HTTP.
   package var insecure: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -178,6 +178,10 @@ extension Covey_V1_Images {
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Build" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Builds an image.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_BuildImageRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -191,6 +195,10 @@ extension Covey_V1_Images {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ImageMutation>
 
         /// Handle the "Get" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an image.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetImageRequest` messages.
@@ -206,6 +214,10 @@ extension Covey_V1_Images {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's images.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListImagesRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -219,6 +231,10 @@ extension Covey_V1_Images {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListImagesResponse>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes an image.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteImageRequest` messages.
@@ -236,7 +252,8 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+        /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+        /// > chunks.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RegisterImageRequest` messages.
@@ -254,7 +271,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image of a stopped machine's disk.
+        /// > Creates an image from a stopped VM's disk.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PromoteImageRequest` messages.
@@ -272,7 +289,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image, and its kernel, of a catalog's entry.
+        /// > Pulls an image, and its kernel, from a catalog.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PullImageEntryRequest` messages.
@@ -290,7 +307,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives an image a further name. The content stays until its last name is deleted.
+        /// > Adds a name to an image. The content is kept until its last name is deleted.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_TagImageRequest` messages.
@@ -308,7 +325,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+        /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PruneImagesRequest` messages.
@@ -333,6 +350,10 @@ extension Covey_V1_Images {
     package protocol ServiceProtocol: Covey_V1_Images.StreamingServiceProtocol {
         /// Handle the "Build" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Builds an image.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BuildImageRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -346,6 +367,10 @@ extension Covey_V1_Images {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ImageMutation>
 
         /// Handle the "Get" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetImageRequest` message.
@@ -361,6 +386,10 @@ extension Covey_V1_Images {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's images.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListImagesRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -374,6 +403,10 @@ extension Covey_V1_Images {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListImagesResponse>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteImageRequest` message.
@@ -391,7 +424,8 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+        /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+        /// > chunks.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RegisterImageRequest` messages.
@@ -409,7 +443,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image of a stopped machine's disk.
+        /// > Creates an image from a stopped VM's disk.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PromoteImageRequest` message.
@@ -427,7 +461,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image, and its kernel, of a catalog's entry.
+        /// > Pulls an image, and its kernel, from a catalog.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageEntryRequest` message.
@@ -445,7 +479,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives an image a further name. The content stays until its last name is deleted.
+        /// > Adds a name to an image. The content is kept until its last name is deleted.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TagImageRequest` message.
@@ -463,7 +497,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+        /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PruneImagesRequest` message.
@@ -486,6 +520,10 @@ extension Covey_V1_Images {
     package protocol SimpleServiceProtocol: Covey_V1_Images.ServiceProtocol {
         /// Handle the "Build" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Builds an image.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_BuildImageRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -499,6 +537,10 @@ extension Covey_V1_Images {
         ) async throws -> Covey_V1_ImageMutation
 
         /// Handle the "Get" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an image.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetImageRequest` message.
@@ -514,6 +556,10 @@ extension Covey_V1_Images {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's images.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListImagesRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -527,6 +573,10 @@ extension Covey_V1_Images {
         ) async throws -> Covey_V1_ListImagesResponse
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes an image.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteImageRequest` message.
@@ -544,7 +594,8 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+        /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+        /// > chunks.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_RegisterImageRequest` messages.
@@ -562,7 +613,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image of a stopped machine's disk.
+        /// > Creates an image from a stopped VM's disk.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PromoteImageRequest` message.
@@ -580,7 +631,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image, and its kernel, of a catalog's entry.
+        /// > Pulls an image, and its kernel, from a catalog.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PullImageEntryRequest` message.
@@ -598,7 +649,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives an image a further name. The content stays until its last name is deleted.
+        /// > Adds a name to an image. The content is kept until its last name is deleted.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_TagImageRequest` message.
@@ -616,7 +667,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+        /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PruneImagesRequest` message.
@@ -973,6 +1024,10 @@ extension Covey_V1_Images {
     package protocol ClientProtocol: Sendable {
         /// Call the "Build" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Builds an image.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BuildImageRequest` message.
         ///   - serializer: A serializer for `Covey_V1_BuildImageRequest` messages.
@@ -991,6 +1046,10 @@ extension Covey_V1_Images {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Get" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetImageRequest` message.
@@ -1011,6 +1070,10 @@ extension Covey_V1_Images {
 
         /// Call the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's images.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListImagesRequest` message.
         ///   - serializer: A serializer for `Covey_V1_ListImagesRequest` messages.
@@ -1029,6 +1092,10 @@ extension Covey_V1_Images {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteImageRequest` message.
@@ -1051,7 +1118,8 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+        /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+        /// > chunks.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_RegisterImageRequest` messages.
@@ -1074,7 +1142,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image of a stopped machine's disk.
+        /// > Creates an image from a stopped VM's disk.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PromoteImageRequest` message.
@@ -1097,7 +1165,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image, and its kernel, of a catalog's entry.
+        /// > Pulls an image, and its kernel, from a catalog.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageEntryRequest` message.
@@ -1120,7 +1188,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives an image a further name. The content stays until its last name is deleted.
+        /// > Adds a name to an image. The content is kept until its last name is deleted.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TagImageRequest` message.
@@ -1143,7 +1211,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+        /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PruneImagesRequest` message.
@@ -1181,6 +1249,10 @@ extension Covey_V1_Images {
 
         /// Call the "Build" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Builds an image.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BuildImageRequest` message.
         ///   - serializer: A serializer for `Covey_V1_BuildImageRequest` messages.
@@ -1210,6 +1282,10 @@ extension Covey_V1_Images {
         }
 
         /// Call the "Get" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetImageRequest` message.
@@ -1241,6 +1317,10 @@ extension Covey_V1_Images {
 
         /// Call the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's images.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListImagesRequest` message.
         ///   - serializer: A serializer for `Covey_V1_ListImagesRequest` messages.
@@ -1270,6 +1350,10 @@ extension Covey_V1_Images {
         }
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes an image.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteImageRequest` message.
@@ -1303,7 +1387,8 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+        /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+        /// > chunks.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_RegisterImageRequest` messages.
@@ -1337,7 +1422,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image of a stopped machine's disk.
+        /// > Creates an image from a stopped VM's disk.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PromoteImageRequest` message.
@@ -1371,7 +1456,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes an image, and its kernel, of a catalog's entry.
+        /// > Pulls an image, and its kernel, from a catalog.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageEntryRequest` message.
@@ -1405,7 +1490,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives an image a further name. The content stays until its last name is deleted.
+        /// > Adds a name to an image. The content is kept until its last name is deleted.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TagImageRequest` message.
@@ -1439,7 +1524,7 @@ extension Covey_V1_Images {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+        /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PruneImagesRequest` message.
@@ -1476,6 +1561,10 @@ extension Covey_V1_Images {
 extension Covey_V1_Images.ClientProtocol {
     /// Call the "Build" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Builds an image.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_BuildImageRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1500,6 +1589,10 @@ extension Covey_V1_Images.ClientProtocol {
     }
 
     /// Call the "Get" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns an image.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetImageRequest` message.
@@ -1526,6 +1619,10 @@ extension Covey_V1_Images.ClientProtocol {
 
     /// Call the "List" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's images.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListImagesRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1550,6 +1647,10 @@ extension Covey_V1_Images.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes an image.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteImageRequest` message.
@@ -1578,7 +1679,8 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+    /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+    /// > chunks.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_RegisterImageRequest` messages.
@@ -1607,7 +1709,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes an image of a stopped machine's disk.
+    /// > Creates an image from a stopped VM's disk.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PromoteImageRequest` message.
@@ -1636,7 +1738,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes an image, and its kernel, of a catalog's entry.
+    /// > Pulls an image, and its kernel, from a catalog.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PullImageEntryRequest` message.
@@ -1665,7 +1767,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives an image a further name. The content stays until its last name is deleted.
+    /// > Adds a name to an image. The content is kept until its last name is deleted.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_TagImageRequest` message.
@@ -1694,7 +1796,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+    /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PruneImagesRequest` message.
@@ -1725,6 +1827,10 @@ extension Covey_V1_Images.ClientProtocol {
 extension Covey_V1_Images.ClientProtocol {
     /// Call the "Build" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Builds an image.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1753,6 +1859,10 @@ extension Covey_V1_Images.ClientProtocol {
     }
 
     /// Call the "Get" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns an image.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1783,6 +1893,10 @@ extension Covey_V1_Images.ClientProtocol {
 
     /// Call the "List" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's images.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1811,6 +1925,10 @@ extension Covey_V1_Images.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes an image.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1843,7 +1961,8 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The first request is `header`; what the file or the archive of the folder holds follows in pieces.
+    /// > Creates an image from an upload. The first request is `header`, followed by the file or directory archive in
+    /// > chunks.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1877,7 +1996,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes an image of a stopped machine's disk.
+    /// > Creates an image from a stopped VM's disk.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1910,7 +2029,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes an image, and its kernel, of a catalog's entry.
+    /// > Pulls an image, and its kernel, from a catalog.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1943,7 +2062,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives an image a further name. The content stays until its last name is deleted.
+    /// > Adds a name to an image. The content is kept until its last name is deleted.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1976,7 +2095,7 @@ extension Covey_V1_Images.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes what nothing needs, and answers when that is done. A repeat answers with what it removed itself.
+    /// > Removes unused image data and returns when done. A repeated request reports only what it removed itself.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -32,10 +32,10 @@ package nonisolated enum Covey_V1_PrunedItemKind: SwiftProtobuf.Enum, Swift.Case
   case unspecified // = 0
   case image // = 1
 
-  /// A layer, configuration or manifest of no image.
+  /// An unreferenced layer, configuration or manifest.
   case blob // = 2
 
-  /// What came of a blob whose pull has ended.
+  /// A partial download left by a pull.
   case download // = 3
   case UNRECOGNIZED(Int)
 
@@ -119,7 +119,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
 
   package var source: Covey_V1_ImageSource.OneOf_Source? = nil
 
-  /// The busybox image that needs no build.
+  /// The built-in busybox image.
   package var builtIn: Covey_V1_ImageSource.BuiltIn {
     get {
       if case .builtIn(let v)? = source {return v}
@@ -137,7 +137,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
     set {source = .debian(newValue)}
   }
 
-  /// An image of layers from a registry.
+  /// An OCI image from a registry.
   package var registry: Covey_V1_RegistryPull {
     get {
       if case .registry(let v)? = source {return v}
@@ -146,7 +146,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
     set {source = .registry(newValue)}
   }
 
-  /// A file system that a client sent; never in a request to build.
+  /// An uploaded file system. Not valid in a build request.
   package var upload: Covey_V1_ImageUpload {
     get {
       if case .upload(let v)? = source {return v}
@@ -155,7 +155,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
     set {source = .upload(newValue)}
   }
 
-  /// The disk of a stopped machine; never in a request to build.
+  /// The disk of a stopped VM. Not valid in a build request.
   package var machine: Covey_V1_MachineDiskSource {
     get {
       if case .machine(let v)? = source {return v}
@@ -164,7 +164,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
     set {source = .machine(newValue)}
   }
 
-  /// An entry of a catalog; never in a request to build.
+  /// A catalog entry. Not valid in a build request.
   package var catalog: Covey_V1_CatalogReference {
     get {
       if case .catalog(let v)? = source {return v}
@@ -176,17 +176,17 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Source: Equatable, Sendable {
-    /// The busybox image that needs no build.
+    /// The built-in busybox image.
     case builtIn(Covey_V1_ImageSource.BuiltIn)
     /// A Debian suite.
     case debian(Covey_V1_ImageSource.Debian)
-    /// An image of layers from a registry.
+    /// An OCI image from a registry.
     case registry(Covey_V1_RegistryPull)
-    /// A file system that a client sent; never in a request to build.
+    /// An uploaded file system. Not valid in a build request.
     case upload(Covey_V1_ImageUpload)
-    /// The disk of a stopped machine; never in a request to build.
+    /// The disk of a stopped VM. Not valid in a build request.
     case machine(Covey_V1_MachineDiskSource)
-    /// An entry of a catalog; never in a request to build.
+    /// A catalog entry. Not valid in a build request.
     case catalog(Covey_V1_CatalogReference)
 
   }
@@ -210,7 +210,7 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
 
     package var packages: [String] = []
 
-    /// Absent is the host's own.
+    /// Default: the daemon's mirror.
     package var mirror: String {
       get {_mirror ?? String()}
       set {_mirror = newValue}
@@ -242,7 +242,7 @@ package nonisolated struct Covey_V1_RegistryPull: Sendable {
 
   package var plainHTTP: Bool = false
 
-  /// Under what the node keeps the caller's credentials; it opens nothing.
+  /// The node's reference to the caller's credentials. It is not a secret.
   package var access: String {
     get {_access ?? String()}
     set {_access = newValue}
@@ -318,7 +318,7 @@ package nonisolated struct Covey_V1_ImageStep: Sendable {
   fileprivate var _comment: String? = nil
 }
 
-/// Where an image of layers came from.
+/// The provenance of an OCI image.
 package nonisolated struct Covey_V1_ImageOrigin: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -355,7 +355,7 @@ package nonisolated struct Covey_V1_ImageSpec: Sendable {
 
   package var architecture: Covey_V1_Architecture = .unspecified
 
-  /// The kernel that it is booted with where a machine names none.
+  /// The default kernel for VMs that use this image.
   package var kernel: String {
     get {_kernel ?? String()}
     set {_kernel = newValue}
@@ -365,7 +365,7 @@ package nonisolated struct Covey_V1_ImageSpec: Sendable {
   /// Clears the value of `kernel`. Subsequent reads from it will return its default value.
   package mutating func clearKernel() {self._kernel = nil}
 
-  /// The id of the image that this is a further name of.
+  /// The ID of the image that this one is a tag of.
   package var tagOf: String {
     get {_tagOf ?? String()}
     set {_tagOf = newValue}
@@ -450,7 +450,7 @@ package nonisolated struct Covey_V1_ImageConfiguration: @unchecked Sendable {
   /// Clears the value of `stopSignal`. Subsequent reads from it will return its default value.
   package mutating func clearStopSignal() {_uniqueStorage()._stopSignal = nil}
 
-  /// The health check of VMs that name none.
+  /// The default health check for VMs that use this image.
   package var healthCheck: Covey_V1_Probe {
     get {_storage._healthCheck ?? Covey_V1_Probe()}
     set {_uniqueStorage()._healthCheck = newValue}
@@ -555,7 +555,7 @@ package nonisolated struct Covey_V1_ImageStatus: @unchecked Sendable {
   /// Clears the value of `origin`. Subsequent reads from it will return its default value.
   package mutating func clearOrigin() {_uniqueStorage()._origin = nil}
 
-  /// The node that made it; absent in records of older programs.
+  /// The node that created it. Unset in records written by older versions.
   package var node: String {
     get {_storage._node ?? String()}
     set {_uniqueStorage()._node = newValue}
@@ -612,7 +612,7 @@ package nonisolated struct Covey_V1_BuildImageRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The name as written; absent is made from the source.
+  /// Default: derived from the source.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -712,7 +712,7 @@ package nonisolated struct Covey_V1_RegisterImageHeader: Sendable {
 
   package var name: String = String()
 
-  /// The file's or folder's name, for people.
+  /// The name of the file or directory, for display.
   package var file: String = String()
 
   package var choices: Covey_V1_ImageChoices {
@@ -748,7 +748,7 @@ package nonisolated struct Covey_V1_RegisterImageRequest: Sendable {
     set {request = .header(newValue)}
   }
 
-  /// The next bytes of the file.
+  /// The next chunk of the file.
   package var file: Data {
     get {
       if case .file(let v)? = request {return v}
@@ -757,7 +757,7 @@ package nonisolated struct Covey_V1_RegisterImageRequest: Sendable {
     set {request = .file(newValue)}
   }
 
-  /// The next bytes of the file, all zero.
+  /// The length of a run of zero bytes in the file.
   package var zeros: Int64 {
     get {
       if case .zeros(let v)? = request {return v}
@@ -770,9 +770,9 @@ package nonisolated struct Covey_V1_RegisterImageRequest: Sendable {
 
   package nonisolated enum OneOf_Request: Equatable, Sendable {
     case header(Covey_V1_RegisterImageHeader)
-    /// The next bytes of the file.
+    /// The next chunk of the file.
     case file(Data)
-    /// The next bytes of the file, all zero.
+    /// The length of a run of zero bytes in the file.
     case zeros(Int64)
 
   }
@@ -789,7 +789,7 @@ package nonisolated struct Covey_V1_PromoteImageRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The machine, by name or id.
+  /// The VM's name or ID.
   package var machine: String = String()
 
   package var name: String = String()
@@ -819,7 +819,7 @@ package nonisolated struct Covey_V1_PullImageEntryRequest: Sendable {
   /// Clears the value of `entry`. Subsequent reads from it will return its default value.
   package mutating func clearEntry() {self._entry = nil}
 
-  /// Absent is CATALOG/NAME.
+  /// Default: CATALOG/NAME.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -848,10 +848,10 @@ package nonisolated struct Covey_V1_TagImageRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The image, by name or id.
+  /// The image, by name or ID.
   package var image: String = String()
 
-  /// Its further name.
+  /// The additional name.
   package var name: String = String()
 
   package var labels: Dictionary<String,String> = [:]
@@ -870,10 +870,10 @@ package nonisolated struct Covey_V1_PruneImagesRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// Also images that were pulled and that nothing uses.
+  /// Also removes unused images that were pulled.
   package var all: Bool = false
 
-  /// Removes nothing.
+  /// Reports what would be removed without removing it.
   package var dryRun: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -890,7 +890,7 @@ package nonisolated struct Covey_V1_PrunedItem: Sendable {
 
   package var name: String = String()
 
-  /// Bytes of the node's disk; 0 for an image whose content has other names.
+  /// Disk space freed; 0 for an image whose content has other names.
   package var freedBytes: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -124,7 +124,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+        /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ImportKernelRequest` messages.
@@ -140,6 +140,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a kernel.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetKernelRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -154,6 +158,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's kernels.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListKernelsRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -167,6 +175,10 @@ extension Covey_V1_Kernels {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListKernelsResponse>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a kernel.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteKernelRequest` messages.
@@ -184,7 +196,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it the kernel of machines that name none.
+        /// > Sets the tenant's default kernel.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SetDefaultKernelRequest` messages.
@@ -211,7 +223,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+        /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ImportKernelRequest` messages.
@@ -227,6 +239,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a kernel.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetKernelRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -241,6 +257,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's kernels.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListKernelsRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -254,6 +274,10 @@ extension Covey_V1_Kernels {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListKernelsResponse>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteKernelRequest` message.
@@ -271,7 +295,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it the kernel of machines that name none.
+        /// > Sets the tenant's default kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetDefaultKernelRequest` message.
@@ -296,7 +320,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+        /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_ImportKernelRequest` messages.
@@ -312,6 +336,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a kernel.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetKernelRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -326,6 +354,10 @@ extension Covey_V1_Kernels {
 
         /// Handle the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's kernels.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListKernelsRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -339,6 +371,10 @@ extension Covey_V1_Kernels {
         ) async throws -> Covey_V1_ListKernelsResponse
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a kernel.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteKernelRequest` message.
@@ -356,7 +392,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it the kernel of machines that name none.
+        /// > Sets the tenant's default kernel.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SetDefaultKernelRequest` message.
@@ -575,7 +611,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+        /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ImportKernelRequest` messages.
@@ -596,6 +632,10 @@ extension Covey_V1_Kernels {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a kernel.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetKernelRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetKernelRequest` messages.
@@ -615,6 +655,10 @@ extension Covey_V1_Kernels {
 
         /// Call the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's kernels.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListKernelsRequest` message.
         ///   - serializer: A serializer for `Covey_V1_ListKernelsRequest` messages.
@@ -633,6 +677,10 @@ extension Covey_V1_Kernels {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteKernelRequest` message.
@@ -655,7 +703,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it the kernel of machines that name none.
+        /// > Sets the tenant's default kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetDefaultKernelRequest` message.
@@ -695,7 +743,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+        /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ImportKernelRequest` messages.
@@ -727,6 +775,10 @@ extension Covey_V1_Kernels {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a kernel.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetKernelRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetKernelRequest` messages.
@@ -757,6 +809,10 @@ extension Covey_V1_Kernels {
 
         /// Call the "List" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's kernels.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListKernelsRequest` message.
         ///   - serializer: A serializer for `Covey_V1_ListKernelsRequest` messages.
@@ -786,6 +842,10 @@ extension Covey_V1_Kernels {
         }
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteKernelRequest` message.
@@ -819,7 +879,7 @@ extension Covey_V1_Kernels {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it the kernel of machines that name none.
+        /// > Sets the tenant's default kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetDefaultKernelRequest` message.
@@ -858,7 +918,7 @@ extension Covey_V1_Kernels.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+    /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_ImportKernelRequest` messages.
@@ -885,6 +945,10 @@ extension Covey_V1_Kernels.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a kernel.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetKernelRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -910,6 +974,10 @@ extension Covey_V1_Kernels.ClientProtocol {
 
     /// Call the "List" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's kernels.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListKernelsRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -934,6 +1002,10 @@ extension Covey_V1_Kernels.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes a kernel.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteKernelRequest` message.
@@ -962,7 +1034,7 @@ extension Covey_V1_Kernels.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes it the kernel of machines that name none.
+    /// > Sets the tenant's default kernel.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SetDefaultKernelRequest` message.
@@ -995,7 +1067,7 @@ extension Covey_V1_Kernels.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The first request is `header`; what a file holds follows in pieces. Nothing follows for `debian`.
+    /// > Imports a kernel. The first request is `header`, followed by the file in chunks. Nothing follows for `debian`.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1027,6 +1099,10 @@ extension Covey_V1_Kernels.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a kernel.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1056,6 +1132,10 @@ extension Covey_V1_Kernels.ClientProtocol {
 
     /// Call the "List" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's kernels.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1084,6 +1164,10 @@ extension Covey_V1_Kernels.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes a kernel.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1116,7 +1200,7 @@ extension Covey_V1_Kernels.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes it the kernel of machines that name none.
+    /// > Sets the tenant's default kernel.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -179,7 +179,7 @@ package nonisolated struct Covey_V1_KernelStatus: Sendable {
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
   package mutating func clearLastError() {self._lastError = nil}
 
-  /// What microVMs use of it; absent where it was not looked at.
+  /// Its drivers and supported VMMs. Unset if it was not inspected.
   package var abilities: Covey_V1_KernelAbilities {
     get {_abilities ?? Covey_V1_KernelAbilities()}
     set {_abilities = newValue}
@@ -189,7 +189,7 @@ package nonisolated struct Covey_V1_KernelStatus: Sendable {
   /// Clears the value of `abilities`. Subsequent reads from it will return its default value.
   package mutating func clearAbilities() {self._abilities = nil}
 
-  /// The node that made it; absent in records of older programs.
+  /// The node that created it. Unset in records written by older versions.
   package var node: String {
     get {_node ?? String()}
     set {_node = newValue}
@@ -217,7 +217,7 @@ package nonisolated struct Covey_V1_KernelDriver: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// As modprobe takes it.
+  /// The module name, as passed to modprobe.
   package var name: String = String()
 
   package var presence: Covey_V1_KernelDriverPresence = .unspecified
@@ -282,7 +282,7 @@ package nonisolated struct Covey_V1_ImportKernelHeader: Sendable {
 
   package var requestID: String = String()
 
-  /// Absent is made from the source.
+  /// Default: derived from the source.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -292,7 +292,7 @@ package nonisolated struct Covey_V1_ImportKernelHeader: Sendable {
   /// Clears the value of `name`. Subsequent reads from it will return its default value.
   package mutating func clearName() {self._name = nil}
 
-  /// Makes it the kernel of machines that name none, also where there is one.
+  /// Makes it the default kernel, replacing the current default.
   package var isDefault: Bool = false
 
   package var source: Covey_V1_ImportKernelHeader.OneOf_Source? = nil
@@ -306,7 +306,7 @@ package nonisolated struct Covey_V1_ImportKernelHeader: Sendable {
     set {source = .debian(newValue)}
   }
 
-  /// A file whose bytes follow; this is its name, for people.
+  /// The display name of an uploaded file, whose content follows.
   package var file: String {
     get {
       if case .file(let v)? = source {return v}
@@ -315,7 +315,7 @@ package nonisolated struct Covey_V1_ImportKernelHeader: Sendable {
     set {source = .file(newValue)}
   }
 
-  /// An entry of a catalog.
+  /// A catalog entry.
   package var catalog: Covey_V1_CatalogReference {
     get {
       if case .catalog(let v)? = source {return v}
@@ -329,9 +329,9 @@ package nonisolated struct Covey_V1_ImportKernelHeader: Sendable {
   package nonisolated enum OneOf_Source: Equatable, Sendable {
     /// Debian's cloud kernel.
     case debian(Bool)
-    /// A file whose bytes follow; this is its name, for people.
+    /// The display name of an uploaded file, whose content follows.
     case file(String)
-    /// An entry of a catalog.
+    /// A catalog entry.
     case catalog(Covey_V1_CatalogReference)
 
   }
@@ -356,7 +356,7 @@ package nonisolated struct Covey_V1_ImportKernelRequest: Sendable {
     set {request = .header(newValue)}
   }
 
-  /// The next bytes of the file.
+  /// The next chunk of the file.
   package var file: Data {
     get {
       if case .file(let v)? = request {return v}
@@ -365,7 +365,7 @@ package nonisolated struct Covey_V1_ImportKernelRequest: Sendable {
     set {request = .file(newValue)}
   }
 
-  /// The next bytes of a tar archive with the module tree.
+  /// The next chunk of a tar archive of the module tree.
   package var modules: Data {
     get {
       if case .modules(let v)? = request {return v}
@@ -378,9 +378,9 @@ package nonisolated struct Covey_V1_ImportKernelRequest: Sendable {
 
   package nonisolated enum OneOf_Request: Equatable, Sendable {
     case header(Covey_V1_ImportKernelHeader)
-    /// The next bytes of the file.
+    /// The next chunk of the file.
     case file(Data)
-    /// The next bytes of a tar archive with the module tree.
+    /// The next chunk of a tar archive of the module tree.
     case modules(Data)
 
   }

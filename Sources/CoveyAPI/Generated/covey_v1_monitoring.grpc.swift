@@ -1,4 +1,4 @@
-/// What the daemon and its host are, and what was left behind.
+/// Information about the daemon, nodes, disk usage and leaked resources.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -136,6 +136,10 @@ extension Covey_V1_Monitoring {
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Version" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's version.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_VersionRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -149,6 +153,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VersionResponse>
 
         /// Handle the "NodeFacts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's node, with its drivers and conditions.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_NodeFactsRequest` messages.
@@ -166,7 +174,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What lies in quarantine: things of no record that the daemon leaves alone.
+        /// > Lists quarantined resources: those that no record accounts for.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_LeaksRequest` messages.
@@ -181,6 +189,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_LeaksResponse>
 
         /// Handle the "PurgeLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a quarantined resource.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PurgeLeakRequest` messages.
@@ -198,7 +210,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the node's disk is used for.
+        /// > Reports the node's disk usage.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_UsageRequest` messages.
@@ -216,7 +228,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All nodes that keep their state in the store.
+        /// > Lists all nodes that share the store.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListNodesRequest` messages.
@@ -241,6 +253,10 @@ extension Covey_V1_Monitoring {
     package protocol ServiceProtocol: Covey_V1_Monitoring.StreamingServiceProtocol {
         /// Handle the "Version" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's version.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VersionRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -254,6 +270,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VersionResponse>
 
         /// Handle the "NodeFacts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's node, with its drivers and conditions.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_NodeFactsRequest` message.
@@ -271,7 +291,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What lies in quarantine: things of no record that the daemon leaves alone.
+        /// > Lists quarantined resources: those that no record accounts for.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LeaksRequest` message.
@@ -286,6 +306,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_LeaksResponse>
 
         /// Handle the "PurgeLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a quarantined resource.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -303,7 +327,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the node's disk is used for.
+        /// > Reports the node's disk usage.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UsageRequest` message.
@@ -321,7 +345,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All nodes that keep their state in the store.
+        /// > Lists all nodes that share the store.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNodesRequest` message.
@@ -344,6 +368,10 @@ extension Covey_V1_Monitoring {
     package protocol SimpleServiceProtocol: Covey_V1_Monitoring.ServiceProtocol {
         /// Handle the "Version" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's version.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_VersionRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -357,6 +385,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> Covey_V1_VersionResponse
 
         /// Handle the "NodeFacts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's node, with its drivers and conditions.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_NodeFactsRequest` message.
@@ -374,7 +406,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What lies in quarantine: things of no record that the daemon leaves alone.
+        /// > Lists quarantined resources: those that no record accounts for.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_LeaksRequest` message.
@@ -389,6 +421,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> Covey_V1_LeaksResponse
 
         /// Handle the "PurgeLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a quarantined resource.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PurgeLeakRequest` message.
@@ -406,7 +442,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the node's disk is used for.
+        /// > Reports the node's disk usage.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_UsageRequest` message.
@@ -424,7 +460,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All nodes that keep their state in the store.
+        /// > Lists all nodes that share the store.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListNodesRequest` message.
@@ -676,6 +712,10 @@ extension Covey_V1_Monitoring {
     package protocol ClientProtocol: Sendable {
         /// Call the "Version" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's version.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VersionRequest` message.
         ///   - serializer: A serializer for `Covey_V1_VersionRequest` messages.
@@ -694,6 +734,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "NodeFacts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's node, with its drivers and conditions.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_NodeFactsRequest` message.
@@ -716,7 +760,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What lies in quarantine: things of no record that the daemon leaves alone.
+        /// > Lists quarantined resources: those that no record accounts for.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LeaksRequest` message.
@@ -736,6 +780,10 @@ extension Covey_V1_Monitoring {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "PurgeLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a quarantined resource.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -758,7 +806,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the node's disk is used for.
+        /// > Reports the node's disk usage.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UsageRequest` message.
@@ -781,7 +829,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All nodes that keep their state in the store.
+        /// > Lists all nodes that share the store.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNodesRequest` message.
@@ -819,6 +867,10 @@ extension Covey_V1_Monitoring {
 
         /// Call the "Version" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's version.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_VersionRequest` message.
         ///   - serializer: A serializer for `Covey_V1_VersionRequest` messages.
@@ -848,6 +900,10 @@ extension Covey_V1_Monitoring {
         }
 
         /// Call the "NodeFacts" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the daemon's node, with its drivers and conditions.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_NodeFactsRequest` message.
@@ -881,7 +937,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What lies in quarantine: things of no record that the daemon leaves alone.
+        /// > Lists quarantined resources: those that no record accounts for.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LeaksRequest` message.
@@ -912,6 +968,10 @@ extension Covey_V1_Monitoring {
         }
 
         /// Call the "PurgeLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Removes a quarantined resource.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -945,7 +1005,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the node's disk is used for.
+        /// > Reports the node's disk usage.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UsageRequest` message.
@@ -979,7 +1039,7 @@ extension Covey_V1_Monitoring {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All nodes that keep their state in the store.
+        /// > Lists all nodes that share the store.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNodesRequest` message.
@@ -1016,6 +1076,10 @@ extension Covey_V1_Monitoring {
 extension Covey_V1_Monitoring.ClientProtocol {
     /// Call the "Version" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the daemon's version.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_VersionRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1040,6 +1104,10 @@ extension Covey_V1_Monitoring.ClientProtocol {
     }
 
     /// Call the "NodeFacts" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the daemon's node, with its drivers and conditions.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_NodeFactsRequest` message.
@@ -1068,7 +1136,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What lies in quarantine: things of no record that the daemon leaves alone.
+    /// > Lists quarantined resources: those that no record accounts for.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_LeaksRequest` message.
@@ -1094,6 +1162,10 @@ extension Covey_V1_Monitoring.ClientProtocol {
     }
 
     /// Call the "PurgeLeak" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a quarantined resource.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PurgeLeakRequest` message.
@@ -1122,7 +1194,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the node's disk is used for.
+    /// > Reports the node's disk usage.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_UsageRequest` message.
@@ -1151,7 +1223,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > All nodes that keep their state in the store.
+    /// > Lists all nodes that share the store.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListNodesRequest` message.
@@ -1182,6 +1254,10 @@ extension Covey_V1_Monitoring.ClientProtocol {
 extension Covey_V1_Monitoring.ClientProtocol {
     /// Call the "Version" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the daemon's version.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1210,6 +1286,10 @@ extension Covey_V1_Monitoring.ClientProtocol {
     }
 
     /// Call the "NodeFacts" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the daemon's node, with its drivers and conditions.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1242,7 +1322,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What lies in quarantine: things of no record that the daemon leaves alone.
+    /// > Lists quarantined resources: those that no record accounts for.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1272,6 +1352,10 @@ extension Covey_V1_Monitoring.ClientProtocol {
     }
 
     /// Call the "PurgeLeak" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Removes a quarantined resource.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1304,7 +1388,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the node's disk is used for.
+    /// > Reports the node's disk usage.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1337,7 +1421,7 @@ extension Covey_V1_Monitoring.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > All nodes that keep their state in the store.
+    /// > Lists all nodes that share the store.
     ///
     /// - Parameters:
     ///   - message: request message to send.

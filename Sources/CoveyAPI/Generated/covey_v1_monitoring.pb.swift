@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// What the daemon and its host are, and what was left behind.
+/// Information about the daemon, nodes, disk usage and leaked resources.
 
 package import SwiftProtobuf
 
@@ -26,13 +26,13 @@ package nonisolated enum Covey_V1_LiveChange: SwiftProtobuf.Enum, Swift.CaseIter
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// The root disk grows.
+  /// Growing the root disk.
   case disk // = 1
 
-  /// What disks read and write in a second.
+  /// Changing disk rate limits.
   case diskLimit // = 2
 
-  /// Volumes are plugged in.
+  /// Hot-plugging volumes.
   case volumes // = 3
   case UNRECOGNIZED(Int)
 
@@ -70,7 +70,7 @@ package nonisolated enum Covey_V1_LiveChange: SwiftProtobuf.Enum, Swift.CaseIter
 
 }
 
-/// How root disks can be made from images.
+/// How root disks are created from images.
 package nonisolated enum Covey_V1_DiskStrategy: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -188,10 +188,10 @@ package nonisolated struct Covey_V1_VersionResponse: Sendable {
   /// The commit that it was built from.
   package var commit: String = String()
 
-  /// The daemon root's instance.
+  /// The instance ID of the daemon's root.
   package var instance: String = String()
 
-  /// The root folder, where one was given.
+  /// The daemon's root directory, if one was set.
   package var root: String {
     get {_root ?? String()}
     set {_root = newValue}
@@ -277,13 +277,13 @@ package nonisolated struct Covey_V1_DriverFacts: Sendable {
 
   package var accelerators: [Covey_V1_Accelerator] = []
 
-  /// What it changes of a machine that runs.
+  /// The changes that the driver can apply to a running VM.
   package var live: [Covey_V1_LiveChange] = []
 
-  /// Whether machines of it that run can be forked.
+  /// Whether the driver supports forks.
   package var forks: Bool = false
 
-  /// Whether its machines give back memory that they do not use.
+  /// Whether its VMs return free memory to the host.
   package var givesMemoryBack: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -317,7 +317,7 @@ package nonisolated struct Covey_V1_NodeStatus: Sendable {
 
   package var disks: [Covey_V1_DiskStrategyFacts] = []
 
-  /// The host's boot in which the daemon was started last.
+  /// The host's boot ID when the daemon last started.
   package var bootID: String {
     get {_bootID ?? String()}
     set {_bootID = newValue}
@@ -371,7 +371,7 @@ package nonisolated struct Covey_V1_LeaksRequest: Sendable {
   package init() {}
 }
 
-/// Something of ours that no record accounts for.
+/// A resource created by Covey that no record accounts for.
 package nonisolated struct Covey_V1_Leak: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -379,13 +379,13 @@ package nonisolated struct Covey_V1_Leak: Sendable {
 
   package var id: String = String()
 
-  /// process, cgroup, file, folder, record.
+  /// One of `process`, `cgroup`, `file`, `folder` and `record`.
   package var kind: String = String()
 
   /// The path, pid or key.
   package var name: String = String()
 
-  /// Why it is left alone.
+  /// Why it is quarantined.
   package var reason: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -439,7 +439,7 @@ package nonisolated struct Covey_V1_UsageRequest: Sendable {
   package init() {}
 }
 
-/// What one kind of things takes on the node's disk.
+/// The disk usage of one kind of resource.
 package nonisolated struct Covey_V1_DiskUsage: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -453,7 +453,7 @@ package nonisolated struct Covey_V1_DiskUsage: Sendable {
 
   package var allocatedBytes: Int64 = 0
 
-  /// Of the allocated bytes those that nothing needs.
+  /// The allocated bytes that are not in use.
   package var reclaimableBytes: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -478,7 +478,7 @@ package nonisolated struct Covey_V1_ListNodesRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// At most so many; 0 leaves it to the daemon.
+  /// Maximum number of items; 0 lets the server choose.
   package var pageSize: Int32 = 0
 
   package var pageToken: String = String()

@@ -1,4 +1,4 @@
-/// Networks: blocks of addresses with a gateway, names and rules.
+/// Networks: address blocks with a gateway, DNS and firewall rules.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -122,10 +122,14 @@ extension Covey_V1_Networks {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A network is named by its name or its id. Mutations are repeated safely with the same request id, and are done when
-    /// > they answer; the nodes that carry the network follow by themselves.
+    /// > Networks are identified by name or ID. Mutations are idempotent by request ID and are stored when they return; nodes
+    /// > apply them asynchronously.
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a network.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateNetworkRequest` messages.
@@ -141,6 +145,10 @@ extension Covey_V1_Networks {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a network.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetNetworkRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -154,6 +162,10 @@ extension Covey_V1_Networks {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Network>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's networks.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListNetworksRequest` messages.
@@ -171,7 +183,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes its policy, also while machines use it. Its blocks stay.
+        /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_UpdateNetworkRequest` messages.
@@ -189,7 +201,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has an address of it.
+        /// > Deletes a network. Fails with a conflict while a VM has an address in it.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteNetworkRequest` messages.
@@ -214,10 +226,14 @@ extension Covey_V1_Networks {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A network is named by its name or its id. Mutations are repeated safely with the same request id, and are done when
-    /// > they answer; the nodes that carry the network follow by themselves.
+    /// > Networks are identified by name or ID. Mutations are idempotent by request ID and are stored when they return; nodes
+    /// > apply them asynchronously.
     package protocol ServiceProtocol: Covey_V1_Networks.StreamingServiceProtocol {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a network.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateNetworkRequest` message.
@@ -233,6 +249,10 @@ extension Covey_V1_Networks {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a network.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetNetworkRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -246,6 +266,10 @@ extension Covey_V1_Networks {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Network>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's networks.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNetworksRequest` message.
@@ -263,7 +287,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes its policy, also while machines use it. Its blocks stay.
+        /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateNetworkRequest` message.
@@ -281,7 +305,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has an address of it.
+        /// > Deletes a network. Fails with a conflict while a VM has an address in it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteNetworkRequest` message.
@@ -304,10 +328,14 @@ extension Covey_V1_Networks {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A network is named by its name or its id. Mutations are repeated safely with the same request id, and are done when
-    /// > they answer; the nodes that carry the network follow by themselves.
+    /// > Networks are identified by name or ID. Mutations are idempotent by request ID and are stored when they return; nodes
+    /// > apply them asynchronously.
     package protocol SimpleServiceProtocol: Covey_V1_Networks.ServiceProtocol {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a network.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateNetworkRequest` message.
@@ -323,6 +351,10 @@ extension Covey_V1_Networks {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a network.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetNetworkRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -336,6 +368,10 @@ extension Covey_V1_Networks {
         ) async throws -> Covey_V1_Network
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's networks.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListNetworksRequest` message.
@@ -353,7 +389,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes its policy, also while machines use it. Its blocks stay.
+        /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_UpdateNetworkRequest` message.
@@ -371,7 +407,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has an address of it.
+        /// > Deletes a network. Fails with a conflict while a VM has an address in it.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteNetworkRequest` message.
@@ -588,10 +624,14 @@ extension Covey_V1_Networks {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A network is named by its name or its id. Mutations are repeated safely with the same request id, and are done when
-    /// > they answer; the nodes that carry the network follow by themselves.
+    /// > Networks are identified by name or ID. Mutations are idempotent by request ID and are stored when they return; nodes
+    /// > apply them asynchronously.
     package protocol ClientProtocol: Sendable {
         /// Call the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a network.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateNetworkRequest` message.
@@ -612,6 +652,10 @@ extension Covey_V1_Networks {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a network.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetNetworkRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetNetworkRequest` messages.
@@ -630,6 +674,10 @@ extension Covey_V1_Networks {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's networks.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNetworksRequest` message.
@@ -652,7 +700,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes its policy, also while machines use it. Its blocks stay.
+        /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateNetworkRequest` message.
@@ -675,7 +723,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has an address of it.
+        /// > Deletes a network. Fails with a conflict while a VM has an address in it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteNetworkRequest` message.
@@ -703,8 +751,8 @@ extension Covey_V1_Networks {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A network is named by its name or its id. Mutations are repeated safely with the same request id, and are done when
-    /// > they answer; the nodes that carry the network follow by themselves.
+    /// > Networks are identified by name or ID. Mutations are idempotent by request ID and are stored when they return; nodes
+    /// > apply them asynchronously.
     package struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 
@@ -717,6 +765,10 @@ extension Covey_V1_Networks {
         }
 
         /// Call the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a network.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateNetworkRequest` message.
@@ -748,6 +800,10 @@ extension Covey_V1_Networks {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a network.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetNetworkRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetNetworkRequest` messages.
@@ -777,6 +833,10 @@ extension Covey_V1_Networks {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's networks.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListNetworksRequest` message.
@@ -810,7 +870,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes its policy, also while machines use it. Its blocks stay.
+        /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateNetworkRequest` message.
@@ -844,7 +904,7 @@ extension Covey_V1_Networks {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has an address of it.
+        /// > Deletes a network. Fails with a conflict while a VM has an address in it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteNetworkRequest` message.
@@ -881,6 +941,10 @@ extension Covey_V1_Networks {
 extension Covey_V1_Networks.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a network.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateNetworkRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -906,6 +970,10 @@ extension Covey_V1_Networks.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a network.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetNetworkRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -930,6 +998,10 @@ extension Covey_V1_Networks.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's networks.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListNetworksRequest` message.
@@ -958,7 +1030,7 @@ extension Covey_V1_Networks.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Changes its policy, also while machines use it. Its blocks stay.
+    /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_UpdateNetworkRequest` message.
@@ -987,7 +1059,7 @@ extension Covey_V1_Networks.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A conflict while a machine has an address of it.
+    /// > Deletes a network. Fails with a conflict while a VM has an address in it.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteNetworkRequest` message.
@@ -1018,6 +1090,10 @@ extension Covey_V1_Networks.ClientProtocol {
 extension Covey_V1_Networks.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a network.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1047,6 +1123,10 @@ extension Covey_V1_Networks.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a network.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1075,6 +1155,10 @@ extension Covey_V1_Networks.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's networks.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1107,7 +1191,7 @@ extension Covey_V1_Networks.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Changes its policy, also while machines use it. Its blocks stay.
+    /// > Changes a network's policy, even while VMs use it. Its address blocks cannot change.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1140,7 +1224,7 @@ extension Covey_V1_Networks.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A conflict while a machine has an address of it.
+    /// > Deletes a network. Fails with a conflict while a VM has an address in it.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Networks: blocks of addresses with a gateway, names and rules.
+/// Networks: address blocks with a gateway, DNS and firewall rules.
 
 package import SwiftProtobuf
 
@@ -71,7 +71,7 @@ package nonisolated struct Covey_V1_NetworkSpec: Sendable {
   /// The IPv4 block, as ADDRESS/LENGTH; its first host address is the gateway.
   package var block: String = String()
 
-  /// A /64 of fd00::/8; absent is IPv4 alone.
+  /// A /64 in fd00::/8. Unset for an IPv4-only network.
   package var block6: String {
     get {_block6 ?? String()}
     set {_block6 = newValue}
@@ -83,14 +83,14 @@ package nonisolated struct Covey_V1_NetworkSpec: Sendable {
 
   package var mtu: Int64 = 0
 
-  /// Whether other networks are out of reach.
+  /// Whether traffic to and from other networks is blocked.
   package var isolated: Bool = false
 
-  /// Whether machines reach services of the host.
+  /// Whether VMs can reach services on the host.
   package var reachesHost: Bool = false
 
-  /// What machines reach outside: open, closed, or rules with commas between. A rule is HOST[:PORT], *.DOMAIN[:PORT] or
-  /// CIDR[:PORT], each with /tcp or /udp behind it where one alone is meant; PORT may be FIRST-LAST.
+  /// The egress policy: `open`, `closed`, or comma-separated rules. A rule is `HOST[:PORT]`, `*.DOMAIN[:PORT]` or
+  /// `CIDR[:PORT]`, optionally followed by `/tcp` or `/udp`. PORT may be a range, `FIRST-LAST`.
   package var egress: String = String()
 
   package var deleting: Bool = false
@@ -128,7 +128,7 @@ package nonisolated struct Covey_V1_CreateNetworkRequest: Sendable {
 
   package var labels: Dictionary<String,String> = [:]
 
-  /// Absent is a free one.
+  /// Default: a free block.
   package var block: String {
     get {_block ?? String()}
     set {_block = newValue}
@@ -138,7 +138,7 @@ package nonisolated struct Covey_V1_CreateNetworkRequest: Sendable {
   /// Clears the value of `block`. Subsequent reads from it will return its default value.
   package mutating func clearBlock() {self._block = nil}
 
-  /// `auto` is one made at random; absent is IPv4 alone.
+  /// `auto` generates a random block. Default: IPv4 only.
   package var block6: String {
     get {_block6 ?? String()}
     set {_block6 = newValue}
@@ -148,7 +148,7 @@ package nonisolated struct Covey_V1_CreateNetworkRequest: Sendable {
   /// Clears the value of `block6`. Subsequent reads from it will return its default value.
   package mutating func clearBlock6() {self._block6 = nil}
 
-  /// Absent is 1450.
+  /// Default: 1450.
   package var mtu: Int64 {
     get {_mtu ?? 0}
     set {_mtu = newValue}
@@ -158,12 +158,12 @@ package nonisolated struct Covey_V1_CreateNetworkRequest: Sendable {
   /// Clears the value of `mtu`. Subsequent reads from it will return its default value.
   package mutating func clearMtu() {self._mtu = nil}
 
-  /// Whether networks that are shared, too, are reached and reach it; absent is isolated.
+  /// Allows traffic to and from other shared networks. Default: isolated.
   package var shared: Bool = false
 
   package var reachesHost: Bool = false
 
-  /// As in NetworkSpec; absent is open.
+  /// As in NetworkSpec. Default: open.
   package var egress: String {
     get {_egress ?? String()}
     set {_egress = newValue}
@@ -238,7 +238,7 @@ package nonisolated struct Covey_V1_UpdateNetworkRequest: Sendable {
 
   package var name: String = String()
 
-  /// What is absent stays.
+  /// This and the following fields are left unchanged if unset.
   package var mtu: Int64 {
     get {_mtu ?? 0}
     set {_mtu = newValue}

@@ -1,4 +1,4 @@
-/// Durable requests: every mutation makes one, and a node carries it out.
+/// Operations: durable records of long-running requests, executed by a node.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -108,6 +108,10 @@ extension Covey_V1_Operations {
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an operation.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetOperationRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -121,6 +125,10 @@ extension Covey_V1_Operations {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Operation>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's operations.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListOperationsRequest` messages.
@@ -138,7 +146,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The operation now and after each change, with live progress, until it is over.
+        /// > Streams an operation's state and progress until it finishes.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_WatchOperationRequest` messages.
@@ -156,7 +164,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+        /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CancelOperationRequest` messages.
@@ -181,6 +189,10 @@ extension Covey_V1_Operations {
     package protocol ServiceProtocol: Covey_V1_Operations.StreamingServiceProtocol {
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an operation.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetOperationRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -194,6 +206,10 @@ extension Covey_V1_Operations {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Operation>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's operations.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListOperationsRequest` message.
@@ -211,7 +227,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The operation now and after each change, with live progress, until it is over.
+        /// > Streams an operation's state and progress until it finishes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchOperationRequest` message.
@@ -229,7 +245,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+        /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CancelOperationRequest` message.
@@ -252,6 +268,10 @@ extension Covey_V1_Operations {
     package protocol SimpleServiceProtocol: Covey_V1_Operations.ServiceProtocol {
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an operation.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetOperationRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -265,6 +285,10 @@ extension Covey_V1_Operations {
         ) async throws -> Covey_V1_Operation
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's operations.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListOperationsRequest` message.
@@ -282,7 +306,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The operation now and after each change, with live progress, until it is over.
+        /// > Streams an operation's state and progress until it finishes.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_WatchOperationRequest` message.
@@ -301,7 +325,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+        /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CancelOperationRequest` message.
@@ -487,6 +511,10 @@ extension Covey_V1_Operations {
     package protocol ClientProtocol: Sendable {
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an operation.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetOperationRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetOperationRequest` messages.
@@ -505,6 +533,10 @@ extension Covey_V1_Operations {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's operations.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListOperationsRequest` message.
@@ -527,7 +559,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The operation now and after each change, with live progress, until it is over.
+        /// > Streams an operation's state and progress until it finishes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchOperationRequest` message.
@@ -550,7 +582,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+        /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CancelOperationRequest` message.
@@ -588,6 +620,10 @@ extension Covey_V1_Operations {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns an operation.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetOperationRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetOperationRequest` messages.
@@ -617,6 +653,10 @@ extension Covey_V1_Operations {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's operations.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListOperationsRequest` message.
@@ -650,7 +690,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The operation now and after each change, with live progress, until it is over.
+        /// > Streams an operation's state and progress until it finishes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchOperationRequest` message.
@@ -682,7 +722,7 @@ extension Covey_V1_Operations {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+        /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CancelOperationRequest` message.
@@ -719,6 +759,10 @@ extension Covey_V1_Operations {
 extension Covey_V1_Operations.ClientProtocol {
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns an operation.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetOperationRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -743,6 +787,10 @@ extension Covey_V1_Operations.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's operations.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListOperationsRequest` message.
@@ -771,7 +819,7 @@ extension Covey_V1_Operations.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The operation now and after each change, with live progress, until it is over.
+    /// > Streams an operation's state and progress until it finishes.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_WatchOperationRequest` message.
@@ -798,7 +846,7 @@ extension Covey_V1_Operations.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+    /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CancelOperationRequest` message.
@@ -829,6 +877,10 @@ extension Covey_V1_Operations.ClientProtocol {
 extension Covey_V1_Operations.ClientProtocol {
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns an operation.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -857,6 +909,10 @@ extension Covey_V1_Operations.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's operations.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -889,7 +945,7 @@ extension Covey_V1_Operations.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The operation now and after each change, with live progress, until it is over.
+    /// > Streams an operation's state and progress until it finishes.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -920,7 +976,7 @@ extension Covey_V1_Operations.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Asks for the operation to be taken back. A conflict where nothing can be undone any more.
+    /// > Requests cancellation. Fails with a conflict if the operation can no longer be undone.
     ///
     /// - Parameters:
     ///   - message: request message to send.

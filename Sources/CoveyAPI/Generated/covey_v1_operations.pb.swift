@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Durable requests: every mutation makes one, and a node carries it out.
+/// Operations: durable records of long-running requests, executed by a node.
 
 package import SwiftProtobuf
 
@@ -285,13 +285,13 @@ package nonisolated struct Covey_V1_OperationSpec: Sendable {
 
   package var targetID: String = String()
 
-  /// The target's generation that carries the wish.
+  /// The generation of the target's spec that contains the requested change.
   package var generation: Int64 = 0
 
-  /// The caller's request id.
+  /// The caller's request ID.
   package var requestID: String = String()
 
-  /// The node that carries it out.
+  /// The node that executes it.
   package var node: String {
     get {_node ?? String()}
     set {_node = newValue}
@@ -320,7 +320,7 @@ package nonisolated struct Covey_V1_OperationStage: Sendable {
 
   package var state: Covey_V1_OperationStageState = .unspecified
 
-  /// How much is done, in `unit`; streamed, not stored.
+  /// Progress, in `unit`. Streamed but not stored.
   package var done: Int64 {
     get {_done ?? 0}
     set {_done = newValue}
@@ -413,10 +413,10 @@ package nonisolated struct Covey_V1_ListOperationsRequest: Sendable {
 
   package var tenant: String = String()
 
-  /// At most so many; 0 is the server's choice.
+  /// Maximum number of items; 0 lets the server choose.
   package var pageSize: Int32 = 0
 
-  /// What the last page answered.
+  /// The `next_page_token` of the previous response.
   package var pageToken: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// Machines that wait for somebody to want one.
+/// Pools of pre-warmed VMs.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -138,7 +138,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+        /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreatePoolRequest` messages.
@@ -154,6 +154,10 @@ extension Covey_V1_Pools {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a pool.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetPoolRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -167,6 +171,10 @@ extension Covey_V1_Pools {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Pool>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's pools.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListPoolsRequest` messages.
@@ -184,7 +192,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Wants another number of machines to wait.
+        /// > Changes the desired number of pre-warmed VMs.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ResizePoolRequest` messages.
@@ -202,7 +210,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes it with the machines that wait in it.
+        /// > Deletes a pool and its unclaimed VMs.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeletePoolRequest` messages.
@@ -220,7 +228,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine that waits away, or makes one where none does.
+        /// > Claims a pre-warmed VM, or creates one if the pool is empty.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_TakeFromPoolRequest` messages.
@@ -247,7 +255,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+        /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreatePoolRequest` message.
@@ -263,6 +271,10 @@ extension Covey_V1_Pools {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a pool.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetPoolRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -276,6 +288,10 @@ extension Covey_V1_Pools {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Pool>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's pools.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPoolsRequest` message.
@@ -293,7 +309,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Wants another number of machines to wait.
+        /// > Changes the desired number of pre-warmed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizePoolRequest` message.
@@ -311,7 +327,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes it with the machines that wait in it.
+        /// > Deletes a pool and its unclaimed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeletePoolRequest` message.
@@ -329,7 +345,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine that waits away, or makes one where none does.
+        /// > Claims a pre-warmed VM, or creates one if the pool is empty.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TakeFromPoolRequest` message.
@@ -354,7 +370,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+        /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreatePoolRequest` message.
@@ -370,6 +386,10 @@ extension Covey_V1_Pools {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a pool.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetPoolRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -383,6 +403,10 @@ extension Covey_V1_Pools {
         ) async throws -> Covey_V1_Pool
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's pools.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListPoolsRequest` message.
@@ -400,7 +424,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Wants another number of machines to wait.
+        /// > Changes the desired number of pre-warmed VMs.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ResizePoolRequest` message.
@@ -418,7 +442,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes it with the machines that wait in it.
+        /// > Deletes a pool and its unclaimed VMs.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeletePoolRequest` message.
@@ -436,7 +460,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine that waits away, or makes one where none does.
+        /// > Claims a pre-warmed VM, or creates one if the pool is empty.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_TakeFromPoolRequest` message.
@@ -690,7 +714,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+        /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreatePoolRequest` message.
@@ -711,6 +735,10 @@ extension Covey_V1_Pools {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a pool.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetPoolRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetPoolRequest` messages.
@@ -729,6 +757,10 @@ extension Covey_V1_Pools {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's pools.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPoolsRequest` message.
@@ -751,7 +783,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Wants another number of machines to wait.
+        /// > Changes the desired number of pre-warmed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizePoolRequest` message.
@@ -774,7 +806,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes it with the machines that wait in it.
+        /// > Deletes a pool and its unclaimed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeletePoolRequest` message.
@@ -797,7 +829,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine that waits away, or makes one where none does.
+        /// > Claims a pre-warmed VM, or creates one if the pool is empty.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TakeFromPoolRequest` message.
@@ -837,7 +869,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+        /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreatePoolRequest` message.
@@ -869,6 +901,10 @@ extension Covey_V1_Pools {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a pool.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetPoolRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetPoolRequest` messages.
@@ -898,6 +934,10 @@ extension Covey_V1_Pools {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's pools.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPoolsRequest` message.
@@ -931,7 +971,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Wants another number of machines to wait.
+        /// > Changes the desired number of pre-warmed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizePoolRequest` message.
@@ -965,7 +1005,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes it with the machines that wait in it.
+        /// > Deletes a pool and its unclaimed VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeletePoolRequest` message.
@@ -999,7 +1039,7 @@ extension Covey_V1_Pools {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine that waits away, or makes one where none does.
+        /// > Claims a pre-warmed VM, or creates one if the pool is empty.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_TakeFromPoolRequest` message.
@@ -1038,7 +1078,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+    /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreatePoolRequest` message.
@@ -1065,6 +1105,10 @@ extension Covey_V1_Pools.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a pool.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetPoolRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1089,6 +1133,10 @@ extension Covey_V1_Pools.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's pools.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListPoolsRequest` message.
@@ -1117,7 +1165,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Wants another number of machines to wait.
+    /// > Changes the desired number of pre-warmed VMs.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ResizePoolRequest` message.
@@ -1146,7 +1194,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes it with the machines that wait in it.
+    /// > Deletes a pool and its unclaimed VMs.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeletePoolRequest` message.
@@ -1175,7 +1223,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives a machine that waits away, or makes one where none does.
+    /// > Claims a pre-warmed VM, or creates one if the pool is empty.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_TakeFromPoolRequest` message.
@@ -1208,7 +1256,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps machines ready that begin with a snapshot, up to the point of letting their CPUs go.
+    /// > Creates a pool of VMs that are restored from a snapshot and kept with their CPUs stopped.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1239,6 +1287,10 @@ extension Covey_V1_Pools.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a pool.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1267,6 +1319,10 @@ extension Covey_V1_Pools.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's pools.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1299,7 +1355,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Wants another number of machines to wait.
+    /// > Changes the desired number of pre-warmed VMs.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1332,7 +1388,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes it with the machines that wait in it.
+    /// > Deletes a pool and its unclaimed VMs.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1365,7 +1421,7 @@ extension Covey_V1_Pools.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives a machine that waits away, or makes one where none does.
+    /// > Claims a pre-warmed VM, or creates one if the pool is empty.
     ///
     /// - Parameters:
     ///   - message: request message to send.

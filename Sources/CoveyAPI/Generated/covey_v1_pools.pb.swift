@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Machines that wait for somebody to want one.
+/// Pools of pre-warmed VMs.
 
 package import SwiftProtobuf
 
@@ -66,13 +66,13 @@ package nonisolated struct Covey_V1_PoolSpec: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The id of the snapshot that its machines begin with.
+  /// The ID of the snapshot that its VMs are restored from.
   package var snapshot: String = String()
 
-  /// Its name when the pool was made.
+  /// The snapshot's name when the pool was created.
   package var snapshotName: String = String()
 
-  /// How many wait.
+  /// The desired number of pre-warmed VMs.
   package var size: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -94,16 +94,16 @@ package nonisolated struct Covey_V1_PoolStatus: Sendable {
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
   package mutating func clearNode() {self._node = nil}
 
-  /// How many wait now.
+  /// The number of VMs that are ready to be claimed.
   package var ready: Int64 = 0
 
-  /// How often somebody got one that waited.
+  /// The number of claims served by a pre-warmed VM.
   package var hits: Int64 = 0
 
-  /// How often none waited, and one was made while somebody did.
+  /// The number of claims that had to wait for a new VM.
   package var waits: Int64 = 0
 
-  /// Why there are fewer than wanted.
+  /// Why the pool is below its desired size.
   package var lastError: Covey_V1_Error {
     get {_lastError ?? Covey_V1_Error()}
     set {_lastError = newValue}
@@ -135,7 +135,7 @@ package nonisolated struct Covey_V1_CreatePoolRequest: Sendable {
 
   package var labels: Dictionary<String,String> = [:]
 
-  /// The snapshot, by name or id.
+  /// The snapshot, by name or ID.
   package var snapshot: String = String()
 
   package var size: Int64 = 0
@@ -245,7 +245,7 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// The pool.
   package var name: String = String()
 
-  /// What the machine is called from then on; absent is the pool's name with a number.
+  /// The claimed VM's name. Default: generated from the pool's name.
   package var newName: String {
     get {_newName ?? String()}
     set {_newName = newValue}
@@ -255,7 +255,7 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// Clears the value of `newName`. Subsequent reads from it will return its default value.
   package mutating func clearNewName() {self._newName = nil}
 
-  /// The daemon deletes it when it has stopped.
+  /// Deletes the VM when it stops.
   package var removeWhenStopped: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// Images of registries.
+/// OCI registries.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -96,7 +96,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+        /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PullImageRequest` messages.
@@ -114,7 +114,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+        /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ExportImageRequest` messages.
@@ -132,7 +132,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Whether a registry takes credentials; nothing is kept.
+        /// > Verifies credentials against a registry without storing them.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CheckLoginRequest` messages.
@@ -159,7 +159,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+        /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageRequest` message.
@@ -177,7 +177,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+        /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportImageRequest` message.
@@ -195,7 +195,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Whether a registry takes credentials; nothing is kept.
+        /// > Verifies credentials against a registry without storing them.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CheckLoginRequest` message.
@@ -220,7 +220,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+        /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PullImageRequest` message.
@@ -238,7 +238,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+        /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ExportImageRequest` message.
@@ -257,7 +257,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Whether a registry takes credentials; nothing is kept.
+        /// > Verifies credentials against a registry without storing them.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CheckLoginRequest` message.
@@ -410,7 +410,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+        /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageRequest` message.
@@ -433,7 +433,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+        /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportImageRequest` message.
@@ -456,7 +456,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Whether a registry takes credentials; nothing is kept.
+        /// > Verifies credentials against a registry without storing them.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CheckLoginRequest` message.
@@ -496,7 +496,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+        /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PullImageRequest` message.
@@ -530,7 +530,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+        /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportImageRequest` message.
@@ -562,7 +562,7 @@ extension Covey_V1_Registries {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Whether a registry takes credentials; nothing is kept.
+        /// > Verifies credentials against a registry without storing them.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CheckLoginRequest` message.
@@ -601,7 +601,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+    /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PullImageRequest` message.
@@ -630,7 +630,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+    /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ExportImageRequest` message.
@@ -657,7 +657,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Whether a registry takes credentials; nothing is kept.
+    /// > Verifies credentials against a registry without storing them.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CheckLoginRequest` message.
@@ -690,7 +690,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Fetches an image. One that is there under its name, or being fetched, is answered without an operation.
+    /// > Pulls an image. If it already exists or is being pulled, the response has no operation.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -723,7 +723,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > An image of layers as an OCI layout in one tar, with the blobs that it came with.
+    /// > Streams an OCI image as a tar archive of an OCI layout, with its original blobs.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -754,7 +754,7 @@ extension Covey_V1_Registries.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Whether a registry takes credentials; nothing is kept.
+    /// > Verifies credentials against a registry without storing them.
     ///
     /// - Parameters:
     ///   - message: request message to send.

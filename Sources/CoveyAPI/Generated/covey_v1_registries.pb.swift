@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Images of registries.
+/// OCI registries.
 
 #if canImport(FoundationEssentials)
 package import FoundationEssentials
@@ -27,7 +27,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// What a registry knows a caller by.
+/// Credentials for a registry.
 package nonisolated struct Covey_V1_RegistryCredentials: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -37,7 +37,7 @@ package nonisolated struct Covey_V1_RegistryCredentials: Sendable {
 
   package var password: String = String()
 
-  /// Taken by the registry's token service instead of a password.
+  /// Sent to the registry's token service instead of a password.
   package var identityToken: String {
     get {_identityToken ?? String()}
     set {_identityToken = newValue}
@@ -63,10 +63,10 @@ package nonisolated struct Covey_V1_PullImageRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// As docker writes it: debian:bookworm, registry.example.com/team/app@sha256:….
+  /// A Docker-style reference, such as debian:bookworm or registry.example.com/team/app@sha256:….
   package var reference: String = String()
 
-  /// The name as written; absent is the reference in its short form.
+  /// Default: the short form of the reference.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -76,10 +76,10 @@ package nonisolated struct Covey_V1_PullImageRequest: Sendable {
   /// Clears the value of `name`. Subsequent reads from it will return its default value.
   package mutating func clearName() {self._name = nil}
 
-  /// Whether the registry may be spoken to without TLS.
+  /// Allows connecting to the registry without TLS.
   package var plainHTTP: Bool = false
 
-  /// Kept by the node until the image is there, in a file for root alone.
+  /// The node keeps these in a root-only file until the pull ends.
   package var credentials: Covey_V1_RegistryCredentials {
     get {_credentials ?? Covey_V1_RegistryCredentials()}
     set {_credentials = newValue}
@@ -118,7 +118,7 @@ package nonisolated struct Covey_V1_ExportImageResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The next bytes of the archive.
+  /// The next chunk of the archive.
   package var data: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// ssh into machines.
+/// SSH access to VMs.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -68,8 +68,8 @@ extension Covey_V1_Shells {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-        /// > request is `start`; the last response is `exited`. It ends with the call.
+        /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+        /// > `start` and the last response is `exited`. The server exits when the call ends.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_OpenShellRequest` messages.
@@ -96,8 +96,8 @@ extension Covey_V1_Shells {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-        /// > request is `start`; the last response is `exited`. It ends with the call.
+        /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+        /// > `start` and the last response is `exited`. The server exits when the call ends.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_OpenShellRequest` messages.
@@ -122,8 +122,8 @@ extension Covey_V1_Shells {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-        /// > request is `start`; the last response is `exited`. It ends with the call.
+        /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+        /// > `start` and the last response is `exited`. The server exits when the call ends.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_OpenShellRequest` messages.
@@ -197,8 +197,8 @@ extension Covey_V1_Shells {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-        /// > request is `start`; the last response is `exited`. It ends with the call.
+        /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+        /// > `start` and the last response is `exited`. The server exits when the call ends.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_OpenShellRequest` messages.
@@ -238,8 +238,8 @@ extension Covey_V1_Shells {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-        /// > request is `start`; the last response is `exited`. It ends with the call.
+        /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+        /// > `start` and the last response is `exited`. The server exits when the call ends.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_OpenShellRequest` messages.
@@ -276,8 +276,8 @@ extension Covey_V1_Shells.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-    /// > request is `start`; the last response is `exited`. It ends with the call.
+    /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+    /// > `start` and the last response is `exited`. The server exits when the call ends.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_OpenShellRequest` messages.
@@ -308,8 +308,8 @@ extension Covey_V1_Shells.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Runs an ssh server in the guest for one connection, whose bytes are the inputs and the responses' stdout. The first
-    /// > request is `start`; the last response is `exited`. It ends with the call.
+    /// > Runs an SSH server in the guest for one connection, carried as standard input and output. The first request is
+    /// > `start` and the last response is `exited`. The server exits when the call ends.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

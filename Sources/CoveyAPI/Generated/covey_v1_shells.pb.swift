@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// ssh into machines.
+/// SSH access to VMs.
 
 package import SwiftProtobuf
 
@@ -63,13 +63,13 @@ package nonisolated struct Covey_V1_ShellStart: Sendable {
 
   package var tenant: String = String()
 
-  /// The machine.
+  /// The VM's name or ID.
   package var name: String = String()
 
-  /// The guest's user; empty is root.
+  /// The guest user. Default: root.
   package var user: String = String()
 
-  /// Who may log in through this connection: public keys, a line each.
+  /// Public keys authorised for this connection, one per entry.
   package var publicKeys: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// Machines as they were at one moment.
+/// Point-in-time snapshots of VMs.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -166,7 +166,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateSnapshotRequest` messages.
@@ -182,6 +182,10 @@ extension Covey_V1_Snapshots {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a snapshot.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetSnapshotRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -195,6 +199,10 @@ extension Covey_V1_Snapshots {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Snapshot>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's snapshots.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListSnapshotsRequest` messages.
@@ -212,7 +220,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Machines that began with it go on without it.
+        /// > Deletes a snapshot. VMs restored from it are unaffected.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteSnapshotRequest` messages.
@@ -230,7 +238,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Begins a new machine with it, or puts the machine that it is of back to it.
+        /// > Restores a snapshot into a new VM, or reverts its source VM.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RestoreSnapshotRequest` messages.
@@ -248,7 +256,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+        /// > Sets or removes a VM's schedule of periodic snapshots.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ScheduleSnapshotsRequest` messages.
@@ -266,7 +274,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends all of it as one file, secrets in its memory too.
+        /// > Streams a snapshot as one file, including any secrets in its memory.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ExportSnapshotRequest` messages.
@@ -284,7 +292,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes one of such a file. It has the caller's tenant.
+        /// > Imports an exported snapshot into the caller's tenant.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ImportSnapshotRequest` messages.
@@ -311,7 +319,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -327,6 +335,10 @@ extension Covey_V1_Snapshots {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a snapshot.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetSnapshotRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -340,6 +352,10 @@ extension Covey_V1_Snapshots {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Snapshot>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListSnapshotsRequest` message.
@@ -357,7 +373,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Machines that began with it go on without it.
+        /// > Deletes a snapshot. VMs restored from it are unaffected.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteSnapshotRequest` message.
@@ -375,7 +391,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Begins a new machine with it, or puts the machine that it is of back to it.
+        /// > Restores a snapshot into a new VM, or reverts its source VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreSnapshotRequest` message.
@@ -393,7 +409,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+        /// > Sets or removes a VM's schedule of periodic snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ScheduleSnapshotsRequest` message.
@@ -411,7 +427,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends all of it as one file, secrets in its memory too.
+        /// > Streams a snapshot as one file, including any secrets in its memory.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportSnapshotRequest` message.
@@ -429,7 +445,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes one of such a file. It has the caller's tenant.
+        /// > Imports an exported snapshot into the caller's tenant.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ImportSnapshotRequest` messages.
@@ -454,7 +470,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateSnapshotRequest` message.
@@ -470,6 +486,10 @@ extension Covey_V1_Snapshots {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a snapshot.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetSnapshotRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -483,6 +503,10 @@ extension Covey_V1_Snapshots {
         ) async throws -> Covey_V1_Snapshot
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's snapshots.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListSnapshotsRequest` message.
@@ -500,7 +524,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Machines that began with it go on without it.
+        /// > Deletes a snapshot. VMs restored from it are unaffected.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteSnapshotRequest` message.
@@ -518,7 +542,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Begins a new machine with it, or puts the machine that it is of back to it.
+        /// > Restores a snapshot into a new VM, or reverts its source VM.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RestoreSnapshotRequest` message.
@@ -536,7 +560,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+        /// > Sets or removes a VM's schedule of periodic snapshots.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ScheduleSnapshotsRequest` message.
@@ -554,7 +578,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends all of it as one file, secrets in its memory too.
+        /// > Streams a snapshot as one file, including any secrets in its memory.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ExportSnapshotRequest` message.
@@ -573,7 +597,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes one of such a file. It has the caller's tenant.
+        /// > Imports an exported snapshot into the caller's tenant.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_ImportSnapshotRequest` messages.
@@ -901,7 +925,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -922,6 +946,10 @@ extension Covey_V1_Snapshots {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a snapshot.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetSnapshotRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetSnapshotRequest` messages.
@@ -940,6 +968,10 @@ extension Covey_V1_Snapshots {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListSnapshotsRequest` message.
@@ -962,7 +994,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Machines that began with it go on without it.
+        /// > Deletes a snapshot. VMs restored from it are unaffected.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteSnapshotRequest` message.
@@ -985,7 +1017,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Begins a new machine with it, or puts the machine that it is of back to it.
+        /// > Restores a snapshot into a new VM, or reverts its source VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreSnapshotRequest` message.
@@ -1008,7 +1040,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+        /// > Sets or removes a VM's schedule of periodic snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ScheduleSnapshotsRequest` message.
@@ -1031,7 +1063,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends all of it as one file, secrets in its memory too.
+        /// > Streams a snapshot as one file, including any secrets in its memory.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportSnapshotRequest` message.
@@ -1054,7 +1086,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes one of such a file. It has the caller's tenant.
+        /// > Imports an exported snapshot into the caller's tenant.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ImportSnapshotRequest` messages.
@@ -1094,7 +1126,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -1126,6 +1158,10 @@ extension Covey_V1_Snapshots {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a snapshot.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetSnapshotRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetSnapshotRequest` messages.
@@ -1155,6 +1191,10 @@ extension Covey_V1_Snapshots {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListSnapshotsRequest` message.
@@ -1188,7 +1228,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Machines that began with it go on without it.
+        /// > Deletes a snapshot. VMs restored from it are unaffected.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteSnapshotRequest` message.
@@ -1222,7 +1262,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Begins a new machine with it, or puts the machine that it is of back to it.
+        /// > Restores a snapshot into a new VM, or reverts its source VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestoreSnapshotRequest` message.
@@ -1256,7 +1296,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+        /// > Sets or removes a VM's schedule of periodic snapshots.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ScheduleSnapshotsRequest` message.
@@ -1290,7 +1330,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends all of it as one file, secrets in its memory too.
+        /// > Streams a snapshot as one file, including any secrets in its memory.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ExportSnapshotRequest` message.
@@ -1322,7 +1362,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes one of such a file. It has the caller's tenant.
+        /// > Imports an exported snapshot into the caller's tenant.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ImportSnapshotRequest` messages.
@@ -1361,7 +1401,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+    /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -1388,6 +1428,10 @@ extension Covey_V1_Snapshots.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a snapshot.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetSnapshotRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1412,6 +1456,10 @@ extension Covey_V1_Snapshots.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's snapshots.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListSnapshotsRequest` message.
@@ -1440,7 +1488,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Machines that began with it go on without it.
+    /// > Deletes a snapshot. VMs restored from it are unaffected.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteSnapshotRequest` message.
@@ -1469,7 +1517,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Begins a new machine with it, or puts the machine that it is of back to it.
+    /// > Restores a snapshot into a new VM, or reverts its source VM.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RestoreSnapshotRequest` message.
@@ -1498,7 +1546,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+    /// > Sets or removes a VM's schedule of periodic snapshots.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ScheduleSnapshotsRequest` message.
@@ -1527,7 +1575,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Sends all of it as one file, secrets in its memory too.
+    /// > Streams a snapshot as one file, including any secrets in its memory.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ExportSnapshotRequest` message.
@@ -1554,7 +1602,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes one of such a file. It has the caller's tenant.
+    /// > Imports an exported snapshot into the caller's tenant.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_ImportSnapshotRequest` messages.
@@ -1587,7 +1635,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps a machine as it is: its disk, and where it runs also its memory. It stands still for a moment and goes on.
+    /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1618,6 +1666,10 @@ extension Covey_V1_Snapshots.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a snapshot.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1646,6 +1698,10 @@ extension Covey_V1_Snapshots.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's snapshots.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1678,7 +1734,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Machines that began with it go on without it.
+    /// > Deletes a snapshot. VMs restored from it are unaffected.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1711,7 +1767,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Begins a new machine with it, or puts the machine that it is of back to it.
+    /// > Restores a snapshot into a new VM, or reverts its source VM.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1744,7 +1800,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Has snapshots of a machine taken again and again while it runs, or not any more.
+    /// > Sets or removes a VM's schedule of periodic snapshots.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1777,7 +1833,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Sends all of it as one file, secrets in its memory too.
+    /// > Streams a snapshot as one file, including any secrets in its memory.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1808,7 +1864,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes one of such a file. It has the caller's tenant.
+    /// > Imports an exported snapshot into the caller's tenant.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

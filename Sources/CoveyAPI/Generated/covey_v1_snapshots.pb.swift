@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Machines as they were at one moment.
+/// Point-in-time snapshots of VMs.
 
 #if canImport(FoundationEssentials)
 package import FoundationEssentials
@@ -73,7 +73,7 @@ package nonisolated struct Covey_V1_SnapshotSpec: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The machine that it is of, which may be gone by now.
+  /// The source VM, which may have been deleted.
   package var machine: Covey_V1_MachineSource {
     get {_machine ?? Covey_V1_MachineSource()}
     set {_machine = newValue}
@@ -83,7 +83,7 @@ package nonisolated struct Covey_V1_SnapshotSpec: Sendable {
   /// Clears the value of `machine`. Subsequent reads from it will return its default value.
   package mutating func clearMachine() {self._machine = nil}
 
-  /// What machines that begin with it are to be.
+  /// The spec of VMs restored from it.
   package var content: Covey_V1_MachineSpec {
     get {_content ?? Covey_V1_MachineSpec()}
     set {_content = newValue}
@@ -93,7 +93,7 @@ package nonisolated struct Covey_V1_SnapshotSpec: Sendable {
   /// Clears the value of `content`. Subsequent reads from it will return its default value.
   package mutating func clearContent() {self._content = nil}
 
-  /// The id of the snapshot before this one; absent where there is none.
+  /// The ID of the previous snapshot, if any.
   package var parent: String {
     get {_parent ?? String()}
     set {_parent = newValue}
@@ -105,7 +105,7 @@ package nonisolated struct Covey_V1_SnapshotSpec: Sendable {
 
   package var deleting: Bool = false
 
-  /// The machine had memory to be kept when it was asked for.
+  /// Whether the VM had memory to save when the snapshot was requested.
   package var wantsMemory: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -136,7 +136,7 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
   package mutating func clearNode() {_uniqueStorage()._node = nil}
 
-  /// The moment that it shows.
+  /// The time that it captures.
   package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
     get {_storage._takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
     set {_uniqueStorage()._takenAt = newValue}
@@ -146,7 +146,7 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
   package mutating func clearTakenAt() {_uniqueStorage()._takenAt = nil}
 
-  /// How long the machine stood still for it; absent where it did not run.
+  /// The VM's downtime. Unset if it was not running.
   package var stoodStillMilliseconds: Int64 {
     get {_storage._stoodStillMilliseconds ?? 0}
     set {_uniqueStorage()._stoodStillMilliseconds = newValue}
@@ -156,7 +156,7 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `stoodStillMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearStoodStillMilliseconds() {_uniqueStorage()._stoodStillMilliseconds = nil}
 
-  /// Memory and devices; absent where the disk alone is kept.
+  /// The size of memory and device state. Unset for a disk-only snapshot.
   package var memoryBytes: Int64 {
     get {_storage._memoryBytes ?? 0}
     set {_uniqueStorage()._memoryBytes = newValue}
@@ -166,7 +166,7 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `memoryBytes`. Subsequent reads from it will return its default value.
   package mutating func clearMemoryBytes() {_uniqueStorage()._memoryBytes = nil}
 
-  /// What the disk had written since what it stood on before.
+  /// The size of the disk's changes since the previous layer.
   package var diskBytes: Int64 {
     get {_storage._diskBytes ?? 0}
     set {_uniqueStorage()._diskBytes = newValue}
@@ -176,7 +176,7 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
   package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
 
-  /// The VMM that wrote the memory.
+  /// The VMM that saved the memory.
   package var driver: Covey_V1_Driver {
     get {_storage._driver}
     set {_uniqueStorage()._driver = newValue}
@@ -235,7 +235,7 @@ package nonisolated struct Covey_V1_SnapshotMutation: @unchecked Sendable {
   /// Clears the value of `snapshot`. Subsequent reads from it will return its default value.
   package mutating func clearSnapshot() {_uniqueStorage()._snapshot = nil}
 
-  /// What machines that begin with it do not get of its machine, a sentence each.
+  /// Notes on what restored VMs do not inherit from the source.
   package var left: [String] {
     get {_storage._left}
     set {_uniqueStorage()._left = newValue}
@@ -257,10 +257,10 @@ package nonisolated struct Covey_V1_CreateSnapshotRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The machine, by name or id.
+  /// The VM's name or ID.
   package var machine: String = String()
 
-  /// A DNS label; absent is the machine's name with a number.
+  /// A DNS label. Default: the VM's name with a number.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -350,7 +350,7 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
 
   package var name: String = String()
 
-  /// The name of a new machine; absent is the machine that the snapshot is of, which has to be stopped.
+  /// The name of a new VM. If unset, the source VM is reverted; it must be stopped.
   package var newName: String {
     get {_newName ?? String()}
     set {_newName = newValue}
@@ -360,7 +360,7 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
   /// Clears the value of `newName`. Subsequent reads from it will return its default value.
   package mutating func clearNewName() {self._newName = nil}
 
-  /// Boots from its disk, without its memory.
+  /// Boots from the snapshot's disk without restoring memory.
   package var cold: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -379,10 +379,10 @@ package nonisolated struct Covey_V1_ScheduleSnapshotsRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The machine, by name or id.
+  /// The VM's name or ID.
   package var machine: String = String()
 
-  /// Absent takes none any more.
+  /// If unset, the schedule is removed.
   package var schedule: Covey_V1_SnapshotSchedule {
     get {_schedule ?? Covey_V1_SnapshotSchedule()}
     set {_schedule = newValue}
@@ -418,7 +418,7 @@ package nonisolated struct Covey_V1_ExportSnapshotResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The next bytes of the file.
+  /// The next chunk of the file.
   package var data: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -435,7 +435,7 @@ package nonisolated struct Covey_V1_ImportSnapshotHeader: Sendable {
 
   package var requestID: String = String()
 
-  /// Absent is the name that it had.
+  /// Default: the snapshot's original name.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -467,7 +467,7 @@ package nonisolated struct Covey_V1_ImportSnapshotRequest: Sendable {
     set {request = .header(newValue)}
   }
 
-  /// The next bytes of the file.
+  /// The next chunk of the file.
   package var data: Data {
     get {
       if case .data(let v)? = request {return v}
@@ -480,7 +480,7 @@ package nonisolated struct Covey_V1_ImportSnapshotRequest: Sendable {
 
   package nonisolated enum OneOf_Request: Equatable, Sendable {
     case header(Covey_V1_ImportSnapshotHeader)
-    /// The next bytes of the file.
+    /// The next chunk of the file.
     case data(Data)
 
   }
@@ -502,7 +502,7 @@ package nonisolated struct Covey_V1_ImportSnapshotResponse: @unchecked Sendable 
   /// Clears the value of `snapshot`. Subsequent reads from it will return its default value.
   package mutating func clearSnapshot() {_uniqueStorage()._snapshot = nil}
 
-  /// Why its memory cannot be gone on with here; absent where it can, or there is none.
+  /// Set if the snapshot has memory that cannot be restored on this node.
   package var obstacle: Covey_V1_Error {
     get {_storage._obstacle ?? Covey_V1_Error()}
     set {_uniqueStorage()._obstacle = newValue}

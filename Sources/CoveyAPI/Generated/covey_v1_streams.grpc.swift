@@ -1,4 +1,4 @@
-/// Streams into machines: files and connections.
+/// File copies and forwarded connections.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -96,8 +96,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-        /// > name, or `./` where a folder's content is meant.
+        /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+        /// > when a directory's contents are requested.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PackRequest` messages.
@@ -115,7 +115,7 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a tar archive into a machine. The first message is the start.
+        /// > Extracts a tar archive in a VM. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_UnpackRequest` messages.
@@ -133,7 +133,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+        /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+        /// > connection.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DialRequest` messages.
@@ -160,8 +161,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-        /// > name, or `./` where a folder's content is meant.
+        /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+        /// > when a directory's contents are requested.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PackRequest` message.
@@ -179,7 +180,7 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a tar archive into a machine. The first message is the start.
+        /// > Extracts a tar archive in a VM. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_UnpackRequest` messages.
@@ -197,7 +198,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+        /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+        /// > connection.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DialRequest` messages.
@@ -222,8 +224,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-        /// > name, or `./` where a folder's content is meant.
+        /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+        /// > when a directory's contents are requested.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PackRequest` message.
@@ -242,7 +244,7 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a tar archive into a machine. The first message is the start.
+        /// > Extracts a tar archive in a VM. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_UnpackRequest` messages.
@@ -261,7 +263,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+        /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+        /// > connection.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_DialRequest` messages.
@@ -401,8 +404,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-        /// > name, or `./` where a folder's content is meant.
+        /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+        /// > when a directory's contents are requested.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PackRequest` message.
@@ -425,7 +428,7 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a tar archive into a machine. The first message is the start.
+        /// > Extracts a tar archive in a VM. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_UnpackRequest` messages.
@@ -448,7 +451,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+        /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+        /// > connection.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_DialRequest` messages.
@@ -488,8 +492,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-        /// > name, or `./` where a folder's content is meant.
+        /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+        /// > when a directory's contents are requested.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PackRequest` message.
@@ -521,7 +525,7 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Writes a tar archive into a machine. The first message is the start.
+        /// > Extracts a tar archive in a VM. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_UnpackRequest` messages.
@@ -553,7 +557,8 @@ extension Covey_V1_Streams {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+        /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+        /// > connection.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_DialRequest` messages.
@@ -590,8 +595,8 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-    /// > name, or `./` where a folder's content is meant.
+    /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+    /// > when a directory's contents are requested.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PackRequest` message.
@@ -618,7 +623,7 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Writes a tar archive into a machine. The first message is the start.
+    /// > Extracts a tar archive in a VM. The first request is `start`.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_UnpackRequest` messages.
@@ -645,7 +650,8 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+    /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+    /// > connection.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_DialRequest` messages.
@@ -676,8 +682,8 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A file or folder of a machine as a tar archive (pax). The archive's first entry is the source itself under its own
-    /// > name, or `./` where a folder's content is meant.
+    /// > Streams a file or directory of a VM as a pax tar archive. The first entry is the source under its own name, or `./`
+    /// > when a directory's contents are requested.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -708,7 +714,7 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Writes a tar archive into a machine. The first message is the start.
+    /// > Extracts a tar archive in a VM. The first request is `start`.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -740,7 +746,8 @@ extension Covey_V1_Streams.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to what listens in a machine. The first message is the start; the end of the requests ends that direction.
+    /// > Connects to a port or Unix socket in a VM. The first request is `start`. Ending the request stream half-closes the
+    /// > connection.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.

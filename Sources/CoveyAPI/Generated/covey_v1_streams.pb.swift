@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Streams into machines: files and connections.
+/// File copies and forwarded connections.
 
 #if canImport(FoundationEssentials)
 package import FoundationEssentials
@@ -38,13 +38,13 @@ package nonisolated struct Covey_V1_PackRequest: Sendable {
 
   package var path: String = String()
 
-  /// NAME, UID, NAME:GROUP or UID:GID; empty is root.
+  /// NAME, UID, NAME:GROUP or UID:GID. Default: root.
   package var user: String = String()
 
-  /// Whether a path that is a symbolic link is followed.
+  /// Follows `path` if it is a symbolic link.
   package var followLink: Bool = false
 
-  /// Whether whole times and all attributes come along.
+  /// Includes full-precision timestamps and all extended attributes.
   package var exact: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -67,7 +67,7 @@ package nonisolated struct Covey_V1_PackResponse: Sendable {
     set {response = .data(newValue)}
   }
 
-  /// Something that was left out.
+  /// A note about a skipped item.
   package var note: String {
     get {
       if case .note(let v)? = response {return v}
@@ -80,7 +80,7 @@ package nonisolated struct Covey_V1_PackResponse: Sendable {
 
   package nonisolated enum OneOf_Response: Equatable, Sendable {
     case data(Data)
-    /// Something that was left out.
+    /// A note about a skipped item.
     case note(String)
 
   }
@@ -99,14 +99,14 @@ package nonisolated struct Covey_V1_UnpackStart: Sendable {
 
   package var path: String = String()
 
-  /// Who writes and owns it; empty is root.
+  /// The user who writes and owns the files. Default: root.
   package var user: String = String()
 
-  /// Whether owners, whole times and all attributes are kept.
+  /// Preserves owners, full-precision timestamps and all extended attributes.
   package var exact: Bool = false
 
-  /// Whether the archive's entries go into a folder that exists; else its first entry is what is copied, and the
-  /// destination's name is found as `docker cp` does it.
+  /// Extracts all entries into an existing directory. Otherwise the first entry is the copied item, and the destination
+  /// is resolved as by `docker cp`.
   package var plainArchive: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -153,7 +153,7 @@ package nonisolated struct Covey_V1_UnpackResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Something that was left out.
+  /// A note about a skipped item.
   package var note: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -172,7 +172,7 @@ package nonisolated struct Covey_V1_DialStart: Sendable {
 
   package var endpoint: Covey_V1_DialStart.OneOf_Endpoint? = nil
 
-  /// A TCP port of 127.0.0.1, or else of ::1.
+  /// A TCP port on 127.0.0.1, falling back to ::1.
   package var port: UInt32 {
     get {
       if case .port(let v)? = endpoint {return v}
@@ -193,7 +193,7 @@ package nonisolated struct Covey_V1_DialStart: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Endpoint: Equatable, Sendable {
-    /// A TCP port of 127.0.0.1, or else of ::1.
+    /// A TCP port on 127.0.0.1, falling back to ::1.
     case port(UInt32)
     /// A Unix socket's absolute path.
     case socket(String)
@@ -252,7 +252,7 @@ package nonisolated struct Covey_V1_DialResponse: Sendable {
     set {response = .data(newValue)}
   }
 
-  /// The other side sends no more; it may go on reading.
+  /// The peer has finished sending, but may still be reading.
   package var end: Bool {
     get {
       if case .end(let v)? = response {return v}
@@ -265,7 +265,7 @@ package nonisolated struct Covey_V1_DialResponse: Sendable {
 
   package nonisolated enum OneOf_Response: Equatable, Sendable {
     case data(Data)
-    /// The other side sends no more; it may go on reading.
+    /// The peer has finished sending, but may still be reading.
     case end(Bool)
 
   }

@@ -1,4 +1,4 @@
-/// The daemon's state as a whole.
+/// Daemon administration: backups, logging and host shutdown.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -124,7 +124,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All state at one revision, as a file for `covey system restore`.
+        /// > Streams all state at one revision, as a file for `covey system restore`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_BackupRequest` messages.
@@ -142,7 +142,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the daemon logs.
+        /// > Returns the daemon's log level.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetLogLevelRequest` messages.
@@ -160,7 +160,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Logs more or less, until the daemon ends or reads its configuration again.
+        /// > Sets the log level until the daemon restarts or reloads its configuration.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SetLogLevelRequest` messages.
@@ -178,7 +178,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The newest lines of the daemon's log.
+        /// > Returns the most recent lines of the daemon's log.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RecentLogRequest` messages.
@@ -196,8 +196,8 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-        /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+        /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+        /// > Reports each VM as it stops, and the remaining ones at the deadline.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ShutdownRequest` messages.
@@ -224,7 +224,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All state at one revision, as a file for `covey system restore`.
+        /// > Streams all state at one revision, as a file for `covey system restore`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BackupRequest` message.
@@ -242,7 +242,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the daemon logs.
+        /// > Returns the daemon's log level.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetLogLevelRequest` message.
@@ -260,7 +260,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Logs more or less, until the daemon ends or reads its configuration again.
+        /// > Sets the log level until the daemon restarts or reloads its configuration.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetLogLevelRequest` message.
@@ -278,7 +278,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The newest lines of the daemon's log.
+        /// > Returns the most recent lines of the daemon's log.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecentLogRequest` message.
@@ -296,8 +296,8 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-        /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+        /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+        /// > Reports each VM as it stops, and the remaining ones at the deadline.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ShutdownRequest` message.
@@ -322,7 +322,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All state at one revision, as a file for `covey system restore`.
+        /// > Streams all state at one revision, as a file for `covey system restore`.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_BackupRequest` message.
@@ -341,7 +341,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the daemon logs.
+        /// > Returns the daemon's log level.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetLogLevelRequest` message.
@@ -359,7 +359,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Logs more or less, until the daemon ends or reads its configuration again.
+        /// > Sets the log level until the daemon restarts or reloads its configuration.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SetLogLevelRequest` message.
@@ -377,7 +377,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The newest lines of the daemon's log.
+        /// > Returns the most recent lines of the daemon's log.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RecentLogRequest` message.
@@ -395,8 +395,8 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-        /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+        /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+        /// > Reports each VM as it stops, and the remaining ones at the deadline.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ShutdownRequest` message.
@@ -624,7 +624,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All state at one revision, as a file for `covey system restore`.
+        /// > Streams all state at one revision, as a file for `covey system restore`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BackupRequest` message.
@@ -647,7 +647,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the daemon logs.
+        /// > Returns the daemon's log level.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetLogLevelRequest` message.
@@ -670,7 +670,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Logs more or less, until the daemon ends or reads its configuration again.
+        /// > Sets the log level until the daemon restarts or reloads its configuration.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetLogLevelRequest` message.
@@ -693,7 +693,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The newest lines of the daemon's log.
+        /// > Returns the most recent lines of the daemon's log.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecentLogRequest` message.
@@ -716,8 +716,8 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-        /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+        /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+        /// > Reports each VM as it stops, and the remaining ones at the deadline.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ShutdownRequest` message.
@@ -757,7 +757,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > All state at one revision, as a file for `covey system restore`.
+        /// > Streams all state at one revision, as a file for `covey system restore`.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_BackupRequest` message.
@@ -789,7 +789,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the daemon logs.
+        /// > Returns the daemon's log level.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetLogLevelRequest` message.
@@ -823,7 +823,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Logs more or less, until the daemon ends or reads its configuration again.
+        /// > Sets the log level until the daemon restarts or reloads its configuration.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SetLogLevelRequest` message.
@@ -857,7 +857,7 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The newest lines of the daemon's log.
+        /// > Returns the most recent lines of the daemon's log.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RecentLogRequest` message.
@@ -891,8 +891,8 @@ extension Covey_V1_System {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-        /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+        /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+        /// > Reports each VM as it stops, and the remaining ones at the deadline.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ShutdownRequest` message.
@@ -929,7 +929,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > All state at one revision, as a file for `covey system restore`.
+    /// > Streams all state at one revision, as a file for `covey system restore`.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_BackupRequest` message.
@@ -956,7 +956,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the daemon logs.
+    /// > Returns the daemon's log level.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetLogLevelRequest` message.
@@ -985,7 +985,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Logs more or less, until the daemon ends or reads its configuration again.
+    /// > Sets the log level until the daemon restarts or reloads its configuration.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SetLogLevelRequest` message.
@@ -1014,7 +1014,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The newest lines of the daemon's log.
+    /// > Returns the most recent lines of the daemon's log.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RecentLogRequest` message.
@@ -1043,8 +1043,8 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-    /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+    /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+    /// > Reports each VM as it stops, and the remaining ones at the deadline.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ShutdownRequest` message.
@@ -1075,7 +1075,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > All state at one revision, as a file for `covey system restore`.
+    /// > Streams all state at one revision, as a file for `covey system restore`.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1106,7 +1106,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the daemon logs.
+    /// > Returns the daemon's log level.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1139,7 +1139,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Logs more or less, until the daemon ends or reads its configuration again.
+    /// > Sets the log level until the daemon restarts or reloads its configuration.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1172,7 +1172,7 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The newest lines of the daemon's log.
+    /// > Returns the most recent lines of the daemon's log.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1205,8 +1205,8 @@ extension Covey_V1_System.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Stops all machines of the node since its host goes down: they come back when it has booted again, as each one's
-    /// > `on_host_shutdown` says. Answers each machine that has stopped, and at the end of the time those that have not.
+    /// > Stops all VMs on the node for a host shutdown. After the next boot they start according to `on_host_shutdown`.
+    /// > Reports each VM as it stops, and the remaining ones at the deadline.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// The daemon's state as a whole.
+/// Daemon administration: backups, logging and host shutdown.
 
 #if canImport(FoundationEssentials)
 package import FoundationEssentials
@@ -27,7 +27,7 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
-/// The severities of log lines, least first.
+/// Log levels, in increasing severity.
 package nonisolated enum Covey_V1_LogLevel: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -91,7 +91,7 @@ package nonisolated struct Covey_V1_ShutdownRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// All is over by then; absent is 80 s.
+  /// The time limit for the whole shutdown. Default: 80 s.
   package var deadline: SwiftProtobuf.Google_Protobuf_Duration {
     get {_deadline ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_deadline = newValue}
@@ -101,7 +101,7 @@ package nonisolated struct Covey_V1_ShutdownRequest: Sendable {
   /// Clears the value of `deadline`. Subsequent reads from it will return its default value.
   package mutating func clearDeadline() {self._deadline = nil}
 
-  /// The host goes on after all: what a shutdown has stopped comes back.
+  /// Cancels a shutdown and starts the VMs that it stopped.
   package var cancel: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -116,7 +116,7 @@ package nonisolated struct Covey_V1_ShutdownResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The machine.
+  /// The VM.
   package var machine: Covey_V1_ResourceReference {
     get {_machine ?? Covey_V1_ResourceReference()}
     set {_machine = newValue}
@@ -126,7 +126,7 @@ package nonisolated struct Covey_V1_ShutdownResponse: Sendable {
   /// Clears the value of `machine`. Subsequent reads from it will return its default value.
   package mutating func clearMachine() {self._machine = nil}
 
-  /// Whether it is where it was wanted; false at the end of the time.
+  /// Whether the VM reached the desired state before the deadline.
   package var done: Bool = false
 
   package var phase: Covey_V1_MachinePhase = .unspecified
@@ -153,7 +153,7 @@ package nonisolated struct Covey_V1_BackupResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The next bytes of the file.
+  /// The next chunk of the file.
   package var data: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -178,7 +178,7 @@ package nonisolated struct Covey_V1_SetLogLevelRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// Unspecified is what the configuration says.
+  /// Unspecified resets to the configured level.
   package var level: Covey_V1_LogLevel = .unspecified
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -191,10 +191,10 @@ package nonisolated struct Covey_V1_LogSetting: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// What is logged now, and all that is more severe.
+  /// The current level.
   package var level: Covey_V1_LogLevel = .unspecified
 
-  /// What the configuration says.
+  /// The level in the configuration.
   package var configured: Covey_V1_LogLevel = .unspecified
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -207,7 +207,7 @@ package nonisolated struct Covey_V1_RecentLogRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// At most so many; 0 is all that are kept.
+  /// Maximum number of lines; 0 returns all retained lines.
   package var lines: Int32 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -220,7 +220,7 @@ package nonisolated struct Covey_V1_RecentLogResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Oldest first, without line ends.
+  /// Oldest first, without line endings.
   package var lines: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// Machines: their life, and the programs in them.
+/// VM lifecycle and command execution.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -374,9 +374,13 @@ extension Covey_V1_VirtualMachines {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A machine is named by its name or its id. Mutations are repeated safely with the same request id.
+    /// > VMs are identified by name or ID. Mutations are idempotent by request ID.
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a VM.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateVirtualMachineRequest` messages.
@@ -392,6 +396,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a VM.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetVirtualMachineRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -405,6 +413,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachine>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's VMs.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListVirtualMachinesRequest` messages.
@@ -422,7 +434,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The machines that there are, `synced`, then each change, until the caller leaves.
+        /// > Streams the existing VMs, then `synced`, then each change.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_WatchVirtualMachinesRequest` messages.
@@ -438,6 +450,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Start" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Starts a VM, or resumes a paused or suspended one.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_StartVirtualMachineRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -451,6 +467,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
 
         /// Handle the "Stop" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops a VM.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_StopVirtualMachineRequest` messages.
@@ -466,6 +486,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Kill" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Kills a VM, or signals its main process.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_KillVirtualMachineRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -480,6 +504,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Restart" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restarts a VM.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RestartVirtualMachineRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -493,6 +521,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a VM.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteVirtualMachineRequest` messages.
@@ -510,7 +542,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+        /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ExecRequest` messages.
@@ -528,7 +560,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a program that was started before. The first request is `start`.
+        /// > Attaches to the main process or an exec. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_AttachRequest` messages.
@@ -544,6 +576,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "ListExecs" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's execs.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListExecsRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -557,6 +593,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListExecsResponse>
 
         /// Handle the "Logs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams the output of the main process, an exec or the console.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_LogsRequest` messages.
@@ -574,7 +614,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+        /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_UpdateVirtualMachineRequest` messages.
@@ -592,7 +632,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the programs in the guest listen on.
+        /// > Lists the listening ports in the guest.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListPortsRequest` messages.
@@ -610,7 +650,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What machines have used since they were started.
+        /// > Returns the resource usage of VMs since they started.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetFiguresRequest` messages.
@@ -628,7 +668,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+        /// > Renames a VM, even while it runs. Its DNS names and host name follow.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RenameVirtualMachineRequest` messages.
@@ -646,7 +686,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends a signal to a program that Covey started in a guest.
+        /// > Sends a signal to an exec.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SignalExecRequest` messages.
@@ -664,7 +704,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+        /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CloneVirtualMachineRequest` messages.
@@ -682,7 +722,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+        /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_PauseVirtualMachineRequest` messages.
@@ -700,8 +740,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-        /// > run.
+        /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ResumeVirtualMachineRequest` messages.
@@ -719,7 +758,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+        /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SuspendVirtualMachineRequest` messages.
@@ -737,7 +776,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+        /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ForkVirtualMachineRequest` messages.
@@ -762,9 +801,13 @@ extension Covey_V1_VirtualMachines {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A machine is named by its name or its id. Mutations are repeated safely with the same request id.
+    /// > VMs are identified by name or ID. Mutations are idempotent by request ID.
     package protocol ServiceProtocol: Covey_V1_VirtualMachines.StreamingServiceProtocol {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVirtualMachineRequest` message.
@@ -780,6 +823,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -793,6 +840,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachine>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVirtualMachinesRequest` message.
@@ -810,7 +861,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The machines that there are, `synced`, then each change, until the caller leaves.
+        /// > Streams the existing VMs, then `synced`, then each change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchVirtualMachinesRequest` message.
@@ -826,6 +877,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Start" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Starts a VM, or resumes a paused or suspended one.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StartVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -839,6 +894,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
 
         /// Handle the "Stop" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StopVirtualMachineRequest` message.
@@ -854,6 +913,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Kill" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Kills a VM, or signals its main process.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_KillVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -868,6 +931,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Restart" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restarts a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestartVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -881,6 +948,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVirtualMachineRequest` message.
@@ -898,7 +969,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+        /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ExecRequest` messages.
@@ -916,7 +987,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a program that was started before. The first request is `start`.
+        /// > Attaches to the main process or an exec. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_AttachRequest` messages.
@@ -932,6 +1003,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "ListExecs" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's execs.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListExecsRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -945,6 +1020,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListExecsResponse>
 
         /// Handle the "Logs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams the output of the main process, an exec or the console.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LogsRequest` message.
@@ -962,7 +1041,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+        /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateVirtualMachineRequest` message.
@@ -980,7 +1059,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the programs in the guest listen on.
+        /// > Lists the listening ports in the guest.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPortsRequest` message.
@@ -998,7 +1077,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What machines have used since they were started.
+        /// > Returns the resource usage of VMs since they started.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetFiguresRequest` message.
@@ -1016,7 +1095,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+        /// > Renames a VM, even while it runs. Its DNS names and host name follow.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RenameVirtualMachineRequest` message.
@@ -1034,7 +1113,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends a signal to a program that Covey started in a guest.
+        /// > Sends a signal to an exec.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SignalExecRequest` message.
@@ -1052,7 +1131,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+        /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CloneVirtualMachineRequest` message.
@@ -1070,7 +1149,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+        /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PauseVirtualMachineRequest` message.
@@ -1088,8 +1167,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-        /// > run.
+        /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResumeVirtualMachineRequest` message.
@@ -1107,7 +1185,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+        /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SuspendVirtualMachineRequest` message.
@@ -1125,7 +1203,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+        /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ForkVirtualMachineRequest` message.
@@ -1148,9 +1226,13 @@ extension Covey_V1_VirtualMachines {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A machine is named by its name or its id. Mutations are repeated safely with the same request id.
+    /// > VMs are identified by name or ID. Mutations are idempotent by request ID.
     package protocol SimpleServiceProtocol: Covey_V1_VirtualMachines.ServiceProtocol {
         /// Handle the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a VM.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateVirtualMachineRequest` message.
@@ -1166,6 +1248,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a VM.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -1179,6 +1265,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Covey_V1_VirtualMachine
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's VMs.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListVirtualMachinesRequest` message.
@@ -1196,7 +1286,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The machines that there are, `synced`, then each change, until the caller leaves.
+        /// > Streams the existing VMs, then `synced`, then each change.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_WatchVirtualMachinesRequest` message.
@@ -1213,6 +1303,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Start" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Starts a VM, or resumes a paused or suspended one.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_StartVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -1226,6 +1320,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Covey_V1_VirtualMachineMutation
 
         /// Handle the "Stop" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops a VM.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_StopVirtualMachineRequest` message.
@@ -1241,6 +1339,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Kill" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Kills a VM, or signals its main process.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_KillVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -1255,6 +1357,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "Restart" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restarts a VM.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RestartVirtualMachineRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -1268,6 +1374,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Covey_V1_VirtualMachineMutation
 
         /// Handle the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a VM.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteVirtualMachineRequest` message.
@@ -1285,7 +1395,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+        /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_ExecRequest` messages.
@@ -1304,7 +1414,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a program that was started before. The first request is `start`.
+        /// > Attaches to the main process or an exec. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A stream of `Covey_V1_AttachRequest` messages.
@@ -1321,6 +1431,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Handle the "ListExecs" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's execs.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListExecsRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -1334,6 +1448,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Covey_V1_ListExecsResponse
 
         /// Handle the "Logs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams the output of the main process, an exec or the console.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_LogsRequest` message.
@@ -1352,7 +1470,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+        /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_UpdateVirtualMachineRequest` message.
@@ -1370,7 +1488,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the programs in the guest listen on.
+        /// > Lists the listening ports in the guest.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListPortsRequest` message.
@@ -1388,7 +1506,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What machines have used since they were started.
+        /// > Returns the resource usage of VMs since they started.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetFiguresRequest` message.
@@ -1406,7 +1524,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+        /// > Renames a VM, even while it runs. Its DNS names and host name follow.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RenameVirtualMachineRequest` message.
@@ -1424,7 +1542,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends a signal to a program that Covey started in a guest.
+        /// > Sends a signal to an exec.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SignalExecRequest` message.
@@ -1442,7 +1560,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+        /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CloneVirtualMachineRequest` message.
@@ -1460,7 +1578,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+        /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_PauseVirtualMachineRequest` message.
@@ -1478,8 +1596,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-        /// > run.
+        /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ResumeVirtualMachineRequest` message.
@@ -1497,7 +1614,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+        /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SuspendVirtualMachineRequest` message.
@@ -1515,7 +1632,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+        /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ForkVirtualMachineRequest` message.
@@ -2356,9 +2473,13 @@ extension Covey_V1_VirtualMachines {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A machine is named by its name or its id. Mutations are repeated safely with the same request id.
+    /// > VMs are identified by name or ID. Mutations are idempotent by request ID.
     package protocol ClientProtocol: Sendable {
         /// Call the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVirtualMachineRequest` message.
@@ -2379,6 +2500,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetVirtualMachineRequest` messages.
@@ -2397,6 +2522,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVirtualMachinesRequest` message.
@@ -2419,7 +2548,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The machines that there are, `synced`, then each change, until the caller leaves.
+        /// > Streams the existing VMs, then `synced`, then each change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchVirtualMachinesRequest` message.
@@ -2440,6 +2569,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Start" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Starts a VM, or resumes a paused or suspended one.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StartVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_StartVirtualMachineRequest` messages.
@@ -2458,6 +2591,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Stop" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StopVirtualMachineRequest` message.
@@ -2478,6 +2615,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Kill" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Kills a VM, or signals its main process.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_KillVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_KillVirtualMachineRequest` messages.
@@ -2497,6 +2638,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Restart" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restarts a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestartVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_RestartVirtualMachineRequest` messages.
@@ -2515,6 +2660,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVirtualMachineRequest` message.
@@ -2537,7 +2686,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+        /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ExecRequest` messages.
@@ -2560,7 +2709,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a program that was started before. The first request is `start`.
+        /// > Attaches to the main process or an exec. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_AttachRequest` messages.
@@ -2581,6 +2730,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "ListExecs" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's execs.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListExecsRequest` message.
         ///   - serializer: A serializer for `Covey_V1_ListExecsRequest` messages.
@@ -2599,6 +2752,10 @@ extension Covey_V1_VirtualMachines {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Logs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams the output of the main process, an exec or the console.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LogsRequest` message.
@@ -2621,7 +2778,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+        /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateVirtualMachineRequest` message.
@@ -2644,7 +2801,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the programs in the guest listen on.
+        /// > Lists the listening ports in the guest.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPortsRequest` message.
@@ -2667,7 +2824,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What machines have used since they were started.
+        /// > Returns the resource usage of VMs since they started.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetFiguresRequest` message.
@@ -2690,7 +2847,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+        /// > Renames a VM, even while it runs. Its DNS names and host name follow.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RenameVirtualMachineRequest` message.
@@ -2713,7 +2870,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends a signal to a program that Covey started in a guest.
+        /// > Sends a signal to an exec.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SignalExecRequest` message.
@@ -2736,7 +2893,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+        /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CloneVirtualMachineRequest` message.
@@ -2759,7 +2916,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+        /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PauseVirtualMachineRequest` message.
@@ -2782,8 +2939,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-        /// > run.
+        /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResumeVirtualMachineRequest` message.
@@ -2806,7 +2962,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+        /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SuspendVirtualMachineRequest` message.
@@ -2829,7 +2985,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+        /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ForkVirtualMachineRequest` message.
@@ -2857,7 +3013,7 @@ extension Covey_V1_VirtualMachines {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A machine is named by its name or its id. Mutations are repeated safely with the same request id.
+    /// > VMs are identified by name or ID. Mutations are idempotent by request ID.
     package struct Client<Transport>: ClientProtocol where Transport: GRPCCore.ClientTransport {
         private let client: GRPCCore.GRPCClient<Transport>
 
@@ -2870,6 +3026,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "Create" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVirtualMachineRequest` message.
@@ -2901,6 +3061,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetVirtualMachineRequest` messages.
@@ -2930,6 +3094,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's VMs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVirtualMachinesRequest` message.
@@ -2963,7 +3131,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > The machines that there are, `synced`, then each change, until the caller leaves.
+        /// > Streams the existing VMs, then `synced`, then each change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_WatchVirtualMachinesRequest` message.
@@ -2992,6 +3160,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "Start" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Starts a VM, or resumes a paused or suspended one.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StartVirtualMachineRequest` message.
@@ -3023,6 +3195,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Stop" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_StopVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_StopVirtualMachineRequest` messages.
@@ -3052,6 +3228,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "Kill" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Kills a VM, or signals its main process.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_KillVirtualMachineRequest` message.
@@ -3083,6 +3263,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Restart" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Restarts a VM.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RestartVirtualMachineRequest` message.
         ///   - serializer: A serializer for `Covey_V1_RestartVirtualMachineRequest` messages.
@@ -3112,6 +3296,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "Delete" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Deletes a VM.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVirtualMachineRequest` message.
@@ -3145,7 +3333,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+        /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_ExecRequest` messages.
@@ -3177,7 +3365,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Connects to a program that was started before. The first request is `start`.
+        /// > Attaches to the main process or an exec. The first request is `start`.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Covey_V1_AttachRequest` messages.
@@ -3206,6 +3394,10 @@ extension Covey_V1_VirtualMachines {
         }
 
         /// Call the "ListExecs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's execs.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListExecsRequest` message.
@@ -3237,6 +3429,10 @@ extension Covey_V1_VirtualMachines {
 
         /// Call the "Logs" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams the output of the main process, an exec or the console.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_LogsRequest` message.
         ///   - serializer: A serializer for `Covey_V1_LogsRequest` messages.
@@ -3267,7 +3463,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+        /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_UpdateVirtualMachineRequest` message.
@@ -3301,7 +3497,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What the programs in the guest listen on.
+        /// > Lists the listening ports in the guest.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListPortsRequest` message.
@@ -3335,7 +3531,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > What machines have used since they were started.
+        /// > Returns the resource usage of VMs since they started.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetFiguresRequest` message.
@@ -3369,7 +3565,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+        /// > Renames a VM, even while it runs. Its DNS names and host name follow.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RenameVirtualMachineRequest` message.
@@ -3403,7 +3599,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Sends a signal to a program that Covey started in a guest.
+        /// > Sends a signal to an exec.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SignalExecRequest` message.
@@ -3437,7 +3633,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+        /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CloneVirtualMachineRequest` message.
@@ -3471,7 +3667,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+        /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_PauseVirtualMachineRequest` message.
@@ -3505,8 +3701,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-        /// > run.
+        /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResumeVirtualMachineRequest` message.
@@ -3540,7 +3735,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+        /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SuspendVirtualMachineRequest` message.
@@ -3574,7 +3769,7 @@ extension Covey_V1_VirtualMachines {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+        /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ForkVirtualMachineRequest` message.
@@ -3611,6 +3806,10 @@ extension Covey_V1_VirtualMachines {
 extension Covey_V1_VirtualMachines.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a VM.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateVirtualMachineRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -3636,6 +3835,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a VM.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -3660,6 +3863,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's VMs.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListVirtualMachinesRequest` message.
@@ -3688,7 +3895,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The machines that there are, `synced`, then each change, until the caller leaves.
+    /// > Streams the existing VMs, then `synced`, then each change.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_WatchVirtualMachinesRequest` message.
@@ -3712,6 +3919,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Start" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Starts a VM, or resumes a paused or suspended one.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_StartVirtualMachineRequest` message.
@@ -3738,6 +3949,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Stop" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops a VM.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_StopVirtualMachineRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -3762,6 +3977,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Kill" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Kills a VM, or signals its main process.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_KillVirtualMachineRequest` message.
@@ -3788,6 +4007,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Restart" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Restarts a VM.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RestartVirtualMachineRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -3812,6 +4035,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes a VM.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteVirtualMachineRequest` message.
@@ -3840,7 +4067,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+    /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_ExecRequest` messages.
@@ -3867,7 +4094,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to a program that was started before. The first request is `start`.
+    /// > Attaches to the main process or an exec. The first request is `start`.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Covey_V1_AttachRequest` messages.
@@ -3891,6 +4118,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "ListExecs" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a VM's execs.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListExecsRequest` message.
@@ -3917,6 +4148,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Logs" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Streams the output of the main process, an exec or the console.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_LogsRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -3942,7 +4177,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+    /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_UpdateVirtualMachineRequest` message.
@@ -3971,7 +4206,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the programs in the guest listen on.
+    /// > Lists the listening ports in the guest.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListPortsRequest` message.
@@ -4000,7 +4235,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What machines have used since they were started.
+    /// > Returns the resource usage of VMs since they started.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetFiguresRequest` message.
@@ -4029,7 +4264,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+    /// > Renames a VM, even while it runs. Its DNS names and host name follow.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RenameVirtualMachineRequest` message.
@@ -4058,7 +4293,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Sends a signal to a program that Covey started in a guest.
+    /// > Sends a signal to an exec.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SignalExecRequest` message.
@@ -4087,7 +4322,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+    /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CloneVirtualMachineRequest` message.
@@ -4116,7 +4351,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+    /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_PauseVirtualMachineRequest` message.
@@ -4145,8 +4380,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-    /// > run.
+    /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ResumeVirtualMachineRequest` message.
@@ -4175,7 +4409,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+    /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SuspendVirtualMachineRequest` message.
@@ -4204,7 +4438,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+    /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ForkVirtualMachineRequest` message.
@@ -4235,6 +4469,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 extension Covey_V1_VirtualMachines.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a VM.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4264,6 +4502,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a VM.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4292,6 +4534,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's VMs.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4324,7 +4570,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > The machines that there are, `synced`, then each change, until the caller leaves.
+    /// > Streams the existing VMs, then `synced`, then each change.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4352,6 +4598,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Start" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Starts a VM, or resumes a paused or suspended one.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4382,6 +4632,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Stop" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops a VM.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4410,6 +4664,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Kill" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Kills a VM, or signals its main process.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4440,6 +4698,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Restart" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Restarts a VM.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4468,6 +4730,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "Delete" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Deletes a VM.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4500,7 +4766,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Runs a program in the guest. The first request is `start`; the last response is `exited`.
+    /// > Runs a command in the guest. The first request is `start` and the last response is `exited`.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4532,7 +4798,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Connects to a program that was started before. The first request is `start`.
+    /// > Attaches to the main process or an exec. The first request is `start`.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4561,6 +4827,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     }
 
     /// Call the "ListExecs" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a VM's execs.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4591,6 +4861,10 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
 
     /// Call the "Logs" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Streams the output of the main process, an exec or the console.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -4620,7 +4894,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Changes it, and says field by field when that comes about; what cannot be done as it is, is a conflict.
+    /// > Updates a VM and reports when each change applies. Fails with a conflict if its state does not allow a change.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4653,7 +4927,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What the programs in the guest listen on.
+    /// > Lists the listening ports in the guest.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4686,7 +4960,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > What machines have used since they were started.
+    /// > Returns the resource usage of VMs since they started.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4719,7 +4993,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives a machine another name, also while it runs: what answers to the old one follows.
+    /// > Renames a VM, even while it runs. Its DNS names and host name follow.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4752,7 +5026,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Sends a signal to a program that Covey started in a guest.
+    /// > Sends a signal to an exec.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4785,7 +5059,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes another machine of one that does not run, with a copy of its disk and an identity of its own.
+    /// > Creates a VM from a copy of a stopped VM's disk, with a new identity.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4818,7 +5092,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Stops the CPUs of a machine that runs; a conflict where it does not.
+    /// > Pauses a VM's CPUs. Fails with a conflict if it is not running.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4851,8 +5125,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Lets the CPUs of a paused machine go on, and a suspended one come back; a conflict where it is neither and does not
-    /// > run.
+    /// > Resumes a paused or suspended VM. Fails with a conflict unless it is paused, suspended or running.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4885,7 +5158,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Keeps the memory of a machine that runs or is paused on disk, and ends its VMM; a conflict where it is neither.
+    /// > Saves a VM's memory to disk and stops its VMM. Fails with a conflict unless it is running or paused.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -4918,7 +5191,7 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes running copies of a machine that runs, which goes on; a conflict where it does not run.
+    /// > Creates running copies of a VM, which keeps running. Fails with a conflict if it is not running.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Machines: their life, and the programs in them.
+/// VM lifecycle and command execution.
 
 #if canImport(FoundationEssentials)
 package import FoundationEssentials
@@ -147,13 +147,13 @@ package nonisolated enum Covey_V1_ReadyCheck: SwiftProtobuf.Enum, Swift.CaseIter
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// The VMM let its CPUs go.
+  /// The VM's CPUs have started.
   case booted // = 1
 
-  /// The guest agent answered.
+  /// The guest agent has responded.
   case agent // = 2
 
-  /// What the image runs is up: its entrypoint runs, its systemd has started what it was to start.
+  /// The image's entrypoint is running, or its systemd has finished starting.
   case image // = 3
 
   /// A probe succeeded.
@@ -208,13 +208,13 @@ package nonisolated enum Covey_V1_RunEnd: SwiftProtobuf.Enum, Swift.CaseIterable
   case vmmDied // = 6
   case startFailed // = 7
 
-  /// It was not well, and its check of health wants it started anew.
+  /// The health check failed and its action is restart.
   case unhealthy // = 120
 
-  /// Its host went down.
+  /// The host shut down or rebooted.
   case hostDown // = 121
 
-  /// Somebody asked Covey to suspend it: its memory is kept.
+  /// The VM was suspended and its memory saved.
   case suspended // = 300
   case UNRECOGNIZED(Int)
 
@@ -273,13 +273,13 @@ package nonisolated enum Covey_V1_RunEnd: SwiftProtobuf.Enum, Swift.CaseIterable
 
 }
 
-/// What happens to a machine that is not well.
+/// What happens to an unhealthy VM.
 package nonisolated enum Covey_V1_HealthAction: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
   case none // = 1
 
-  /// It is started anew, with the back-off of crashes.
+  /// Restart it, with the same back-off as after a crash.
   case restart // = 2
   case UNRECOGNIZED(Int)
 
@@ -314,18 +314,18 @@ package nonisolated enum Covey_V1_HealthAction: SwiftProtobuf.Enum, Swift.CaseIt
 
 }
 
-/// What happens to a machine when its host goes down.
+/// What happens to a running VM when its host shuts down.
 package nonisolated enum Covey_V1_HostShutdownAction: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// It is stopped in order, and comes back with the host where it ran.
+  /// Stop gracefully, and start again after the host boots.
   case stop // = 1
 
-  /// It is stopped in order, and stays so.
+  /// Stop gracefully, and stay stopped.
   case stayDown // = 2
 
-  /// Its memory is kept, and it goes on with the host where it ran; where that cannot be, it is stopped in order.
+  /// Suspend, and resume after the host boots. Falls back to a graceful stop.
   case suspend // = 300
   case UNRECOGNIZED(Int)
 
@@ -409,13 +409,13 @@ package nonisolated enum Covey_V1_ChangeMoment: SwiftProtobuf.Enum, Swift.CaseIt
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// At once.
+  /// Immediately.
   case now // = 1
 
-  /// When the machine is started the next time.
+  /// At the VM's next start.
   case nextStart // = 2
 
-  /// Never, as the machine is: only a dry run answers this.
+  /// Not possible in the VM's current state. Returned only by a dry run.
   case refused // = 3
   case UNRECOGNIZED(Int)
 
@@ -491,7 +491,7 @@ package nonisolated enum Covey_V1_TransportProtocol: SwiftProtobuf.Enum, Swift.C
 
 }
 
-/// A question that the guest's agent asks again and again; what is absent has its default.
+/// A check that the guest agent runs periodically. Unset fields have defaults.
 package nonisolated struct Covey_V1_Probe: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -508,7 +508,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
     set {action = .exec(newValue)}
   }
 
-  /// Succeeds when the port takes a connection.
+  /// Succeeds when the port accepts a connection.
   package var tcp: Covey_V1_TcpProbe {
     get {
       if case .tcp(let v)? = action {return v}
@@ -526,7 +526,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
     set {action = .http(newValue)}
   }
 
-  /// From one attempt to the next.
+  /// The interval between attempts.
   package var periodMilliseconds: Int64 {
     get {_periodMilliseconds ?? 0}
     set {_periodMilliseconds = newValue}
@@ -536,7 +536,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
   /// Clears the value of `periodMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearPeriodMilliseconds() {self._periodMilliseconds = nil}
 
-  /// How long one attempt may take.
+  /// The timeout of one attempt.
   package var timeoutMilliseconds: Int64 {
     get {_timeoutMilliseconds ?? 0}
     set {_timeoutMilliseconds = newValue}
@@ -546,7 +546,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
   /// Clears the value of `timeoutMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearTimeoutMilliseconds() {self._timeoutMilliseconds = nil}
 
-  /// How long after the start failures do not count.
+  /// The time after the start during which failures are ignored.
   package var startPeriodMilliseconds: Int64 {
     get {_startPeriodMilliseconds ?? 0}
     set {_startPeriodMilliseconds = newValue}
@@ -556,7 +556,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
   /// Clears the value of `startPeriodMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearStartPeriodMilliseconds() {self._startPeriodMilliseconds = nil}
 
-  /// Attempts in a row that make it a failure.
+  /// Consecutive failures needed to fail the probe.
   package var failures: Int64 {
     get {_failures ?? 0}
     set {_failures = newValue}
@@ -566,7 +566,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
   /// Clears the value of `failures`. Subsequent reads from it will return its default value.
   package mutating func clearFailures() {self._failures = nil}
 
-  /// Attempts in a row that make it a success.
+  /// Consecutive successes needed to pass the probe.
   package var successes: Int64 {
     get {_successes ?? 0}
     set {_successes = newValue}
@@ -581,7 +581,7 @@ package nonisolated struct Covey_V1_Probe: Sendable {
   package nonisolated enum OneOf_Action: Equatable, Sendable {
     /// Succeeds with exit code 0.
     case exec(Covey_V1_ExecProbe)
-    /// Succeeds when the port takes a connection.
+    /// Succeeds when the port accepts a connection.
     case tcp(Covey_V1_TcpProbe)
     /// Succeeds with a status from 200 to 399.
     case http(Covey_V1_HttpProbe)
@@ -636,7 +636,7 @@ package nonisolated struct Covey_V1_HttpProbe: Sendable {
   package init() {}
 }
 
-/// How it is found out whether a machine is well.
+/// A VM's health check.
 package nonisolated struct Covey_V1_HealthCheck: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -651,7 +651,7 @@ package nonisolated struct Covey_V1_HealthCheck: Sendable {
   /// Clears the value of `probe`. Subsequent reads from it will return its default value.
   package mutating func clearProbe() {self._probe = nil}
 
-  /// Unspecified is none.
+  /// Default: none.
   package var action: Covey_V1_HealthAction = .unspecified
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -661,13 +661,13 @@ package nonisolated struct Covey_V1_HealthCheck: Sendable {
   fileprivate var _probe: Covey_V1_Probe? = nil
 }
 
-/// What is changed of a check of health; what is absent stays.
+/// A change to a health check. Unset fields are left unchanged.
 package nonisolated struct Covey_V1_HealthChange: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Takes the check away; then all else is absent.
+  /// Removes the check. The other fields must be unset.
   package var remove: Bool = false
 
   package var probe: Covey_V1_Probe {
@@ -688,13 +688,13 @@ package nonisolated struct Covey_V1_HealthChange: Sendable {
   fileprivate var _probe: Covey_V1_Probe? = nil
 }
 
-/// A host goes down: until it has booted again, no run of the machine is wanted.
+/// Keeps a VM stopped from a host shutdown until the next boot.
 package nonisolated struct Covey_V1_HostHold: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The boot of the host that ends.
+  /// The host's boot ID at the shutdown.
   package var boot: String = String()
 
   package var graceMilliseconds: Int64 = 0
@@ -704,7 +704,7 @@ package nonisolated struct Covey_V1_HostHold: Sendable {
   package init() {}
 }
 
-/// What happens when a machine ends without having been asked to.
+/// What happens when a VM stops without a request.
 package nonisolated struct Covey_V1_RestartPolicy: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -712,7 +712,7 @@ package nonisolated struct Covey_V1_RestartPolicy: Sendable {
 
   package var mode: Covey_V1_RestartMode = .unspecified
 
-  /// How often in a row after a failure; absent is without end.
+  /// Maximum number of consecutive restarts after failures. Default: unlimited.
   package var limit: Int64 {
     get {_limit ?? 0}
     set {_limit = newValue}
@@ -729,7 +729,7 @@ package nonisolated struct Covey_V1_RestartPolicy: Sendable {
   fileprivate var _limit: Int64? = nil
 }
 
-/// A program to run in a guest.
+/// A command to run in a guest.
 package nonisolated struct Covey_V1_Program: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -873,7 +873,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
   package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
 
-  /// Unspecified is the node's default.
+  /// Default: the node's default driver.
   package var driver: Covey_V1_Driver {
     get {_storage._driver}
     set {_uniqueStorage()._driver = newValue}
@@ -893,7 +893,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `restart`. Subsequent reads from it will return its default value.
   package mutating func clearRestart() {_uniqueStorage()._restart = nil}
 
-  /// The machine stops when it ends; absent boots the image's own init or entrypoint.
+  /// The main process; the VM stops when it exits. Default: the image's init or entrypoint.
   package var program: Covey_V1_Program {
     get {_storage._program ?? Covey_V1_Program()}
     set {_uniqueStorage()._program = newValue}
@@ -943,7 +943,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
     set {_uniqueStorage()._startRequest = newValue}
   }
 
-  /// In the order in which the machine sees them.
+  /// Volumes, in device order.
   package var volumes: [Covey_V1_VolumeMount] {
     get {_storage._volumes}
     set {_uniqueStorage()._volumes = newValue}
@@ -958,19 +958,19 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `scratch`. Subsequent reads from it will return its default value.
   package mutating func clearScratch() {_uniqueStorage()._scratch = nil}
 
-  /// Interfaces, in the order in which the machine sees them; none is no network.
+  /// Network interfaces, in device order. Empty for a VM without a network.
   package var networks: [Covey_V1_NetworkAttachment] {
     get {_storage._networks}
     set {_uniqueStorage()._networks = newValue}
   }
 
-  /// Ports of the host that lead to the first interface, each as [BIND:]HOST:GUEST[/udp]; without BIND it is loopback.
+  /// Host ports published to the first interface, as `[BIND:]HOST:GUEST[/udp]`. BIND defaults to loopback.
   package var ports: [String] {
     get {_storage._ports}
     set {_uniqueStorage()._ports = newValue}
   }
 
-  /// What it reaches outside, as in NetworkSpec; absent is what its networks say.
+  /// The egress policy, as in NetworkSpec. Default: the policies of its networks.
   package var egress: String {
     get {_storage._egress ?? String()}
     set {_uniqueStorage()._egress = newValue}
@@ -980,7 +980,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `egress`. Subsequent reads from it will return its default value.
   package mutating func clearEgress() {_uniqueStorage()._egress = nil}
 
-  /// Of each interface, in each direction.
+  /// The rate limit per interface and direction.
   package var networkLimit: Covey_V1_TrafficLimit {
     get {_storage._networkLimit ?? Covey_V1_TrafficLimit()}
     set {_uniqueStorage()._networkLimit = newValue}
@@ -990,7 +990,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `networkLimit`. Subsequent reads from it will return its default value.
   package mutating func clearNetworkLimit() {_uniqueStorage()._networkLimit = nil}
 
-  /// Of each disk.
+  /// The rate limit per disk.
   package var diskLimit: Covey_V1_TrafficLimit {
     get {_storage._diskLimit ?? Covey_V1_TrafficLimit()}
     set {_uniqueStorage()._diskLimit = newValue}
@@ -1000,7 +1000,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `diskLimit`. Subsequent reads from it will return its default value.
   package mutating func clearDiskLimit() {_uniqueStorage()._diskLimit = nil}
 
-  /// Where `ready` is a probe.
+  /// The readiness probe, if `ready` is READY_CHECK_PROBE.
   package var readyProbe: Covey_V1_Probe {
     get {_storage._readyProbe ?? Covey_V1_Probe()}
     set {_uniqueStorage()._readyProbe = newValue}
@@ -1019,7 +1019,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `health`. Subsequent reads from it will return its default value.
   package mutating func clearHealth() {_uniqueStorage()._health = nil}
 
-  /// When the daemon deletes it.
+  /// When the daemon deletes the VM.
   package var expiresAt: SwiftProtobuf.Google_Protobuf_Timestamp {
     get {_storage._expiresAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
     set {_uniqueStorage()._expiresAt = newValue}
@@ -1029,7 +1029,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `expiresAt`. Subsequent reads from it will return its default value.
   package mutating func clearExpiresAt() {_uniqueStorage()._expiresAt = nil}
 
-  /// After how long without use the daemon stops it.
+  /// The idle time after which the daemon stops the VM.
   package var idleStopMilliseconds: Int64 {
     get {_storage._idleStopMilliseconds ?? 0}
     set {_uniqueStorage()._idleStopMilliseconds = newValue}
@@ -1039,13 +1039,13 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `idleStopMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearIdleStopMilliseconds() {_uniqueStorage()._idleStopMilliseconds = nil}
 
-  /// Started each time that its host has booted.
+  /// Starts the VM at every host boot.
   package var startAtBoot: Bool {
     get {_storage._startAtBoot}
     set {_uniqueStorage()._startAtBoot = newValue}
   }
 
-  /// Unspecified is stop.
+  /// Default: stop.
   package var onHostShutdown: Covey_V1_HostShutdownAction {
     get {_storage._onHostShutdown}
     set {_uniqueStorage()._onHostShutdown = newValue}
@@ -1060,13 +1060,13 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `hold`. Subsequent reads from it will return its default value.
   package mutating func clearHold() {_uniqueStorage()._hold = nil}
 
-  /// Folders of the host.
+  /// Shared host directories.
   package var shares: [Covey_V1_SharedFolder] {
     get {_storage._shares}
     set {_uniqueStorage()._shares = newValue}
   }
 
-  /// What it is for, for people.
+  /// A free-form description.
   package var description_p: String {
     get {_storage._description_p ?? String()}
     set {_uniqueStorage()._description_p = newValue}
@@ -1076,13 +1076,13 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `description_p`. Subsequent reads from it will return its default value.
   package mutating func clearDescription_p() {_uniqueStorage()._description_p = nil}
 
-  /// It may be deleted only after somebody has taken that back.
+  /// Prevents deletion.
   package var protected: Bool {
     get {_storage._protected}
     set {_uniqueStorage()._protected = newValue}
   }
 
-  /// The machine whose disk it began with; absent began with its image.
+  /// The VM that this one was cloned from, if any.
   package var source: Covey_V1_MachineSource {
     get {_storage._source ?? Covey_V1_MachineSource()}
     set {_uniqueStorage()._source = newValue}
@@ -1092,31 +1092,31 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `source`. Subsequent reads from it will return its default value.
   package mutating func clearSource() {_uniqueStorage()._source = nil}
 
-  /// What it gets before its program begins for the first time.
+  /// Files written into the VM before its first command starts.
   package var files: [Covey_V1_MachineFile] {
     get {_storage._files}
     set {_uniqueStorage()._files = newValue}
   }
 
-  /// Its stop keeps the memory, for the next start to go on with.
+  /// The requested stop is a suspend: memory is saved for the next start.
   package var suspends: Bool {
     get {_storage._suspends}
     set {_uniqueStorage()._suspends = newValue}
   }
 
-  /// The next start boots, and drops what a suspend has kept.
+  /// The next start boots from disk and discards saved memory.
   package var startsCold: Bool {
     get {_storage._startsCold}
     set {_uniqueStorage()._startsCold = newValue}
   }
 
-  /// Public keys of ssh that may log in, a line each.
+  /// Authorised SSH public keys, one per entry.
   package var sshKeys: [String] {
     get {_storage._sshKeys}
     set {_uniqueStorage()._sshKeys = newValue}
   }
 
-  /// The running machine that it is a copy of; absent began with an image or a disk.
+  /// The source of a forked or restored VM.
   package var origin: Covey_V1_MachineOrigin {
     get {_storage._origin ?? Covey_V1_MachineOrigin()}
     set {_uniqueStorage()._origin = newValue}
@@ -1126,7 +1126,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `origin`. Subsequent reads from it will return its default value.
   package mutating func clearOrigin() {_uniqueStorage()._origin = nil}
 
-  /// The copies that were asked for last while it ran.
+  /// The most recent fork or snapshot request.
   package var fork: Covey_V1_MachineFork {
     get {_storage._fork ?? Covey_V1_MachineFork()}
     set {_uniqueStorage()._fork = newValue}
@@ -1136,7 +1136,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `fork`. Subsequent reads from it will return its default value.
   package mutating func clearFork() {_uniqueStorage()._fork = nil}
 
-  /// The snapshots that are taken of it by themselves.
+  /// The schedule of periodic snapshots.
   package var snapshots: Covey_V1_SnapshotSchedule {
     get {_storage._snapshots ?? Covey_V1_SnapshotSchedule()}
     set {_uniqueStorage()._snapshots = newValue}
@@ -1146,7 +1146,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `snapshots`. Subsequent reads from it will return its default value.
   package mutating func clearSnapshots() {_uniqueStorage()._snapshots = nil}
 
-  /// The id of the pool that it waits in until somebody wants it.
+  /// The ID of its pool, until the VM is claimed.
   package var pool: String {
     get {_storage._pool ?? String()}
     set {_uniqueStorage()._pool = newValue}
@@ -1173,7 +1173,7 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-/// The machine that another one is a copy of, or that it was itself when a snapshot was taken.
+/// The VM that a fork or a restored snapshot came from.
 package nonisolated struct Covey_V1_MachineOrigin: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1184,7 +1184,7 @@ package nonisolated struct Covey_V1_MachineOrigin: Sendable {
   /// Its name at that time.
   package var name: String = String()
 
-  /// Which moment of it.
+  /// The ID of the template: the saved state that the VM started from.
   package var template: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1192,16 +1192,16 @@ package nonisolated struct Covey_V1_MachineOrigin: Sendable {
   package init() {}
 }
 
-/// Snapshots that a machine's node takes while the machine runs.
+/// Periodic snapshots of a running VM.
 package nonisolated struct Covey_V1_SnapshotSchedule: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// From one to the next.
+  /// The interval between snapshots.
   package var everyMilliseconds: Int64 = 0
 
-  /// So many of them stay.
+  /// The number of snapshots to retain.
   package var keep: Int64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1209,19 +1209,19 @@ package nonisolated struct Covey_V1_SnapshotSchedule: Sendable {
   package init() {}
 }
 
-/// Copies that are asked of a machine that runs.
+/// A request to fork a running VM.
 package nonisolated struct Covey_V1_MachineFork: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The moment that they and the machine go on from; also tells one request from another.
+  /// The ID of the template that the VM and its forks resume from. It also identifies the request.
   package var template: String = String()
 
-  /// The names of the copies; none for a snapshot.
+  /// The names of the forks. Empty for a snapshot.
   package var names: [String] = []
 
-  /// It is kept as the snapshot with the template's id.
+  /// Keeps the template as a snapshot with the same ID.
   package var isSnapshot: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1229,7 +1229,7 @@ package nonisolated struct Covey_V1_MachineFork: Sendable {
   package init() {}
 }
 
-/// What became of a fork.
+/// The result of a fork request.
 package nonisolated struct Covey_V1_ForkOutcome: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1237,13 +1237,13 @@ package nonisolated struct Covey_V1_ForkOutcome: Sendable {
 
   package var template: String = String()
 
-  /// The ids of the copies that run, in the order of their names in the request.
+  /// The IDs of the running forks, in request order.
   package var copies: [String] = []
 
-  /// The memory was written anew before it could be shared.
+  /// Whether the memory had to be copied before it could be shared.
   package var copiedMemory: Bool = false
 
-  /// How long the machine stood still; absent where that is not known.
+  /// The source VM's downtime, if known.
   package var stoodStillMilliseconds: Int64 {
     get {_stoodStillMilliseconds ?? 0}
     set {_stoodStillMilliseconds = newValue}
@@ -1253,7 +1253,7 @@ package nonisolated struct Covey_V1_ForkOutcome: Sendable {
   /// Clears the value of `stoodStillMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearStoodStillMilliseconds() {self._stoodStillMilliseconds = nil}
 
-  /// Absent where all copies run.
+  /// Unset if all forks are running.
   package var error: Covey_V1_Error {
     get {_error ?? Covey_V1_Error()}
     set {_error = newValue}
@@ -1271,7 +1271,7 @@ package nonisolated struct Covey_V1_ForkOutcome: Sendable {
   fileprivate var _error: Covey_V1_Error? = nil
 }
 
-/// A machine that another one was made from.
+/// The source VM of a clone or snapshot.
 package nonisolated struct Covey_V1_MachineSource: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1287,7 +1287,7 @@ package nonisolated struct Covey_V1_MachineSource: Sendable {
   package init() {}
 }
 
-/// What a run has of what its VMM is started with; a spec that says otherwise waits for the next start.
+/// The configuration in effect for a run. Differences from the spec apply at the next start.
 package nonisolated struct Covey_V1_MachineShape: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1297,7 +1297,7 @@ package nonisolated struct Covey_V1_MachineShape: Sendable {
 
   package var memoryBytes: Int64 = 0
 
-  /// Absent is the image's.
+  /// Unset for the default size.
   package var diskBytes: Int64 {
     get {_diskBytes ?? 0}
     set {_diskBytes = newValue}
@@ -1316,13 +1316,13 @@ package nonisolated struct Covey_V1_MachineShape: Sendable {
   /// Clears the value of `diskLimit`. Subsequent reads from it will return its default value.
   package mutating func clearDiskLimit() {self._diskLimit = nil}
 
-  /// Tells the environment of its programs from another one.
+  /// A digest of the environment variables.
   package var environment: String = String()
 
-  /// What the places hold that disks are plugged into while it runs: a volume's id, or nothing. None is a run without.
+  /// The volume ID in each hot-plug slot, or an empty string. Empty if the run has no slots.
   package var slots: [String] = []
 
-  /// Whether its guest gives back memory that it does not use.
+  /// Whether the guest returns free memory to the host.
   package var givesMemoryBack: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1333,13 +1333,13 @@ package nonisolated struct Covey_V1_MachineShape: Sendable {
   fileprivate var _diskLimit: Covey_V1_TrafficLimit? = nil
 }
 
-/// A file that a machine gets before its program begins for the first time.
+/// A file written into a VM before its first command starts.
 package nonisolated struct Covey_V1_MachineFile: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Absolute, in the machine.
+  /// The absolute path in the VM.
   package var path: String = String()
 
   /// Permission bits.
@@ -1348,7 +1348,7 @@ package nonisolated struct Covey_V1_MachineFile: Sendable {
   /// Its length in bytes.
   package var size: Int64 = 0
 
-  /// In a request; an answer leaves it out.
+  /// Set in requests and omitted from responses.
   package var content: Data {
     get {_content ?? Data()}
     set {_content = newValue}
@@ -1365,7 +1365,7 @@ package nonisolated struct Covey_V1_MachineFile: Sendable {
   fileprivate var _content: Data? = nil
 }
 
-/// A machine's interface in a network.
+/// A VM's interface on a network.
 package nonisolated struct Covey_V1_NetworkAttachment: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1383,7 +1383,7 @@ package nonisolated struct Covey_V1_NetworkAttachment: Sendable {
   /// Clears the value of `networkID`. Subsequent reads from it will return its default value.
   package mutating func clearNetworkID() {self._networkID = nil}
 
-  /// The IPv4 address; in a request absent is a free one.
+  /// The IPv4 address. Default: a free address.
   package var address: String {
     get {_address ?? String()}
     set {_address = newValue}
@@ -1393,7 +1393,7 @@ package nonisolated struct Covey_V1_NetworkAttachment: Sendable {
   /// Clears the value of `address`. Subsequent reads from it will return its default value.
   package mutating func clearAddress() {self._address = nil}
 
-  /// The IPv6 address, where the network has IPv6.
+  /// The IPv6 address, if the network has IPv6.
   package var address6: String {
     get {_address6 ?? String()}
     set {_address6 = newValue}
@@ -1422,7 +1422,7 @@ package nonisolated struct Covey_V1_NetworkAttachment: Sendable {
   fileprivate var _mac: String? = nil
 }
 
-/// A bound on what passes in a second; what is absent is without bound.
+/// A rate limit. Unset rates are unlimited.
 package nonisolated struct Covey_V1_TrafficLimit: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1447,7 +1447,7 @@ package nonisolated struct Covey_V1_TrafficLimit: Sendable {
   /// Clears the value of `operationsPerSecond`. Subsequent reads from it will return its default value.
   package mutating func clearOperationsPerSecond() {self._operationsPerSecond = nil}
 
-  /// What may pass at once after a rest; absent is a tenth of a second's worth.
+  /// The burst size. Default: a tenth of `bytes_per_second`.
   package var burstBytes: Int64 {
     get {_burstBytes ?? 0}
     set {_burstBytes = newValue}
@@ -1466,7 +1466,7 @@ package nonisolated struct Covey_V1_TrafficLimit: Sendable {
   fileprivate var _burstBytes: Int64? = nil
 }
 
-/// A volume as a machine sees it.
+/// A volume attached to a VM.
 package nonisolated struct Covey_V1_VolumeMount: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1484,12 +1484,12 @@ package nonisolated struct Covey_V1_VolumeMount: Sendable {
   /// Clears the value of `volumeID`. Subsequent reads from it will return its default value.
   package mutating func clearVolumeID() {self._volumeID = nil}
 
-  /// Absolute: where it is mounted; for a raw one, the link to its device.
+  /// The absolute mount point or, for a raw volume, the path of a link to its device.
   package var path: String = String()
 
   package var readOnly: Bool = false
 
-  /// It is being taken from a machine that runs.
+  /// Whether it is being detached from a running VM.
   package var leaving: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1499,7 +1499,7 @@ package nonisolated struct Covey_V1_VolumeMount: Sendable {
   fileprivate var _volumeID: String? = nil
 }
 
-/// A disk that lives and dies with its machine.
+/// A disk that is deleted with its VM.
 package nonisolated struct Covey_V1_ScratchDisk: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1507,7 +1507,7 @@ package nonisolated struct Covey_V1_ScratchDisk: Sendable {
 
   package var sizeBytes: Int64 = 0
 
-  /// Absolute; where it is mounted.
+  /// The absolute mount point.
   package var path: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1515,24 +1515,24 @@ package nonisolated struct Covey_V1_ScratchDisk: Sendable {
   package init() {}
 }
 
-/// A folder of the host that a machine sees live.
+/// A host directory shared with a VM.
 package nonisolated struct Covey_V1_SharedFolder: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// How the machine's kernel knows it; the daemon chooses it.
+  /// The virtio-fs tag, chosen by the daemon.
   package var tag: String = String()
 
-  /// Absolute, on the host.
+  /// The absolute path on the host.
   package var hostPath: String = String()
 
-  /// Absolute, in the machine.
+  /// The absolute path in the VM.
   package var path: String = String()
 
   package var readOnly: Bool = false
 
-  /// Whose rights it is served with: those of the caller who made the machine. What a request says of them is ignored.
+  /// With `gid` and `groups`, the credentials of the VM's creator, used to serve the directory. Ignored in requests.
   package var uid: UInt32 = 0
 
   package var gid: UInt32 = 0
@@ -1682,13 +1682,13 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
     set {_uniqueStorage()._observedStart = newValue}
   }
 
-  /// The ids of the volumes that the current or last run began with.
+  /// The IDs of the volumes of the current or last run.
   package var volumes: [String] {
     get {_storage._volumes}
     set {_uniqueStorage()._volumes = newValue}
   }
 
-  /// The public half of the machine's host key, as known_hosts holds it; absent before its first start.
+  /// The VM's public SSH host key, in known_hosts format. Unset before the first start.
   package var sshHostKey: String {
     get {_storage._sshHostKey ?? String()}
     set {_uniqueStorage()._sshHostKey = newValue}
@@ -1698,7 +1698,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `sshHostKey`. Subsequent reads from it will return its default value.
   package mutating func clearSshHostKey() {_uniqueStorage()._sshHostKey = nil}
 
-  /// When it was used last, to within a tenth of its idle time; only where it is stopped for want of use.
+  /// The last activity, accurate to a tenth of the idle time. Set only if the VM has an idle stop.
   package var lastActivity: SwiftProtobuf.Google_Protobuf_Timestamp {
     get {_storage._lastActivity ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
     set {_uniqueStorage()._lastActivity = newValue}
@@ -1708,7 +1708,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `lastActivity`. Subsequent reads from it will return its default value.
   package mutating func clearLastActivity() {_uniqueStorage()._lastActivity = nil}
 
-  /// The boot of its host in which its node looked at it last.
+  /// The host's boot ID when the node last reconciled the VM.
   package var bootID: String {
     get {_storage._bootID ?? String()}
     set {_uniqueStorage()._bootID = newValue}
@@ -1718,7 +1718,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `bootID`. Subsequent reads from it will return its default value.
   package mutating func clearBootID() {_uniqueStorage()._bootID = nil}
 
-  /// The version of the guest agent that answered last.
+  /// The last reported version of the guest agent.
   package var agentVersion: String {
     get {_storage._agentVersion ?? String()}
     set {_uniqueStorage()._agentVersion = newValue}
@@ -1728,7 +1728,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `agentVersion`. Subsequent reads from it will return its default value.
   package mutating func clearAgentVersion() {_uniqueStorage()._agentVersion = nil}
 
-  /// Absent before the first start.
+  /// Unset before the first start.
   package var shape: Covey_V1_MachineShape {
     get {_storage._shape ?? Covey_V1_MachineShape()}
     set {_uniqueStorage()._shape = newValue}
@@ -1738,7 +1738,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `shape`. Subsequent reads from it will return its default value.
   package mutating func clearShape() {_uniqueStorage()._shape = nil}
 
-  /// The id of the machine whose disk was copied for this one.
+  /// The ID of the VM whose disk was cloned.
   package var copiedFrom: String {
     get {_storage._copiedFrom ?? String()}
     set {_uniqueStorage()._copiedFrom = newValue}
@@ -1748,13 +1748,13 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `copiedFrom`. Subsequent reads from it will return its default value.
   package mutating func clearCopiedFrom() {_uniqueStorage()._copiedFrom = nil}
 
-  /// The next boot gives the guest an identity of its own.
+  /// Whether the next boot regenerates the guest's identity.
   package var needsIdentity: Bool {
     get {_storage._needsIdentity}
     set {_uniqueStorage()._needsIdentity = newValue}
   }
 
-  /// Whether it has got its files.
+  /// Whether the spec's files have been written.
   package var hasFiles_p: Bool {
     get {_storage._hasFiles_p ?? false}
     set {_uniqueStorage()._hasFiles_p = newValue}
@@ -1764,7 +1764,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `hasFiles_p`. Subsequent reads from it will return its default value.
   package mutating func clearHasFiles_p() {_uniqueStorage()._hasFiles_p = nil}
 
-  /// What a suspend has kept of the last run, until a start goes on with it.
+  /// The saved state of a suspended VM.
   package var suspended: Covey_V1_SuspendedRun {
     get {_storage._suspended ?? Covey_V1_SuspendedRun()}
     set {_uniqueStorage()._suspended = newValue}
@@ -1774,7 +1774,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `suspended`. Subsequent reads from it will return its default value.
   package mutating func clearSuspended() {_uniqueStorage()._suspended = nil}
 
-  /// What became of the fork that was carried out last.
+  /// The result of the most recent fork.
   package var forked: Covey_V1_ForkOutcome {
     get {_storage._forked ?? Covey_V1_ForkOutcome()}
     set {_uniqueStorage()._forked = newValue}
@@ -1784,7 +1784,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `forked`. Subsequent reads from it will return its default value.
   package mutating func clearForked() {_uniqueStorage()._forked = nil}
 
-  /// The template of its origin that it has begun with.
+  /// The origin template that the VM has started from.
   package var beganWith: String {
     get {_storage._beganWith ?? String()}
     set {_uniqueStorage()._beganWith = newValue}
@@ -1794,7 +1794,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `beganWith`. Subsequent reads from it will return its default value.
   package mutating func clearBeganWith() {_uniqueStorage()._beganWith = nil}
 
-  /// The template that it goes on from, while copies of it begin with that too.
+  /// The template of the fork in progress.
   package var forking: String {
     get {_storage._forking ?? String()}
     set {_uniqueStorage()._forking = newValue}
@@ -1804,7 +1804,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `forking`. Subsequent reads from it will return its default value.
   package mutating func clearForking() {_uniqueStorage()._forking = nil}
 
-  /// The id of the snapshot that was taken of it last, or that it began with later.
+  /// The ID of the snapshot most recently taken or restored.
   package var lastSnapshot: String {
     get {_storage._lastSnapshot ?? String()}
     set {_uniqueStorage()._lastSnapshot = newValue}
@@ -1814,7 +1814,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `lastSnapshot`. Subsequent reads from it will return its default value.
   package mutating func clearLastSnapshot() {_uniqueStorage()._lastSnapshot = nil}
 
-  /// On how many layers of forks and snapshots its disk stands from its next start.
+  /// The number of fork and snapshot layers under its disk, as of the next start.
   package var diskLayers: Int64 {
     get {_storage._diskLayers ?? 0}
     set {_uniqueStorage()._diskLayers = newValue}
@@ -1831,7 +1831,7 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-/// What a suspend has kept of a run: its memory and the state of its devices.
+/// The saved memory and device state of a run.
 package nonisolated struct Covey_V1_SuspendedRun: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1849,10 +1849,10 @@ package nonisolated struct Covey_V1_SuspendedRun: Sendable {
   /// Clears the value of `at`. Subsequent reads from it will return its default value.
   package mutating func clearAt() {self._at = nil}
 
-  /// Bytes.
+  /// The size in bytes.
   package var size: Int64 = 0
 
-  /// The fork that it was kept for, so that the machine goes on by itself; absent where it was suspended.
+  /// Set if the state was saved for a fork, after which the VM resumes automatically.
   package var template: String {
     get {_template ?? String()}
     set {_template = newValue}
@@ -1862,7 +1862,7 @@ package nonisolated struct Covey_V1_SuspendedRun: Sendable {
   /// Clears the value of `template`. Subsequent reads from it will return its default value.
   package mutating func clearTemplate() {self._template = nil}
 
-  /// The memory was written with the devices, for a fork.
+  /// Whether memory was written along with the device state, for a fork.
   package var copiesMemory: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1873,16 +1873,16 @@ package nonisolated struct Covey_V1_SuspendedRun: Sendable {
   fileprivate var _template: String? = nil
 }
 
-/// One field of a machine that is changed.
+/// A change to one field of a VM.
 package nonisolated struct Covey_V1_FieldChange: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// As MachineSpec has it; of a list or a map with what stands in it: volumes.data, labels.tier.
+  /// The field's name, with the key for a list or map: volumes.data, labels.tier.
   package var field: String = String()
 
-  /// For people; absent was nothing. Values of the environment are not said.
+  /// The old value for display, if any. Environment values are not shown.
   package var from: String {
     get {_from ?? String()}
     set {_from = newValue}
@@ -1892,7 +1892,7 @@ package nonisolated struct Covey_V1_FieldChange: Sendable {
   /// Clears the value of `from`. Subsequent reads from it will return its default value.
   package mutating func clearFrom() {self._from = nil}
 
-  /// Absent is nothing.
+  /// The new value for display, if any.
   package var to: String {
     get {_to ?? String()}
     set {_to = newValue}
@@ -1904,7 +1904,7 @@ package nonisolated struct Covey_V1_FieldChange: Sendable {
 
   package var applies: Covey_V1_ChangeMoment = .unspecified
 
-  /// Why not at once.
+  /// Why the change does not apply immediately.
   package var reason: String {
     get {_reason ?? String()}
     set {_reason = newValue}
@@ -1923,7 +1923,7 @@ package nonisolated struct Covey_V1_FieldChange: Sendable {
   fileprivate var _reason: String? = nil
 }
 
-/// What a mutation answers: the operation that does it, and its target as it is wanted now.
+/// The response to a mutation: its operation, and the VM with its new spec.
 package nonisolated struct Covey_V1_VirtualMachineMutation: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1947,10 +1947,10 @@ package nonisolated struct Covey_V1_VirtualMachineMutation: Sendable {
   /// Clears the value of `virtualMachine`. Subsequent reads from it will return its default value.
   package mutating func clearVirtualMachine() {self._virtualMachine = nil}
 
-  /// Of an update: what it changes, and when; a repeat of one that was carried out says nothing here.
+  /// For an update: the changes and when they apply. Empty for a repeated request.
   package var changes: [Covey_V1_FieldChange] = []
 
-  /// Of a clone or a fork: what the copies do not get of their source, a sentence each.
+  /// For a clone or fork: notes on what the copies do not inherit.
   package var left: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1976,7 +1976,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._requestID = newValue}
   }
 
-  /// A DNS label; absent lets the server choose.
+  /// A DNS label. Default: generated by the server.
   package var name: String {
     get {_storage._name ?? String()}
     set {_uniqueStorage()._name = newValue}
@@ -1996,7 +1996,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._image = newValue}
   }
 
-  /// Absent is the default kernel.
+  /// Default: the image's kernel, otherwise the tenant's default kernel.
   package var kernel: String {
     get {_storage._kernel ?? String()}
     set {_uniqueStorage()._kernel = newValue}
@@ -2006,7 +2006,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `kernel`. Subsequent reads from it will return its default value.
   package mutating func clearKernel() {_uniqueStorage()._kernel = nil}
 
-  /// Absent is the daemon's default.
+  /// Default: the setting `machine.cpus`.
   package var cpus: Int64 {
     get {_storage._cpus ?? 0}
     set {_uniqueStorage()._cpus = newValue}
@@ -2016,7 +2016,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `cpus`. Subsequent reads from it will return its default value.
   package mutating func clearCpus() {_uniqueStorage()._cpus = nil}
 
-  /// Absent is the daemon's default.
+  /// Default: the setting `machine.memory`.
   package var memoryBytes: Int64 {
     get {_storage._memoryBytes ?? 0}
     set {_uniqueStorage()._memoryBytes = newValue}
@@ -2026,7 +2026,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `memoryBytes`. Subsequent reads from it will return its default value.
   package mutating func clearMemoryBytes() {_uniqueStorage()._memoryBytes = nil}
 
-  /// Absent is the image's.
+  /// Default: 10 GiB, or the image's size if that is larger.
   package var diskBytes: Int64 {
     get {_storage._diskBytes ?? 0}
     set {_uniqueStorage()._diskBytes = newValue}
@@ -2036,19 +2036,19 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
   package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
 
-  /// Unspecified is the node's default.
+  /// Default: the node's default driver.
   package var driver: Covey_V1_Driver {
     get {_storage._driver}
     set {_uniqueStorage()._driver = newValue}
   }
 
-  /// Unspecified is the daemon's default.
+  /// Default: the setting `machine.accel`.
   package var accel: Covey_V1_Accelerator {
     get {_storage._accel}
     set {_uniqueStorage()._accel = newValue}
   }
 
-  /// Absent is never.
+  /// Default: never.
   package var restart: Covey_V1_RestartPolicy {
     get {_storage._restart ?? Covey_V1_RestartPolicy()}
     set {_uniqueStorage()._restart = newValue}
@@ -2077,7 +2077,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._removeWhenStopped = newValue}
   }
 
-  /// Unspecified is image.
+  /// Default: image.
   package var ready: Covey_V1_ReadyCheck {
     get {_storage._ready}
     set {_uniqueStorage()._ready = newValue}
@@ -2092,13 +2092,13 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `stopTimeout`. Subsequent reads from it will return its default value.
   package mutating func clearStopTimeout() {_uniqueStorage()._stopTimeout = nil}
 
-  /// Makes the machine without starting it.
+  /// Creates the VM without starting it.
   package var noStart: Bool {
     get {_storage._noStart}
     set {_uniqueStorage()._noStart = newValue}
   }
 
-  /// Makes nothing: the answer is the machine as it would be made. What would be fetched or made before it has no id there.
+  /// Validates the request and returns the VM without creating it. Dependencies that do not exist yet have no ID.
   package var dryRun: Bool {
     get {_storage._dryRun}
     set {_uniqueStorage()._dryRun = newValue}
@@ -2118,13 +2118,13 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `scratch`. Subsequent reads from it will return its default value.
   package mutating func clearScratch() {_uniqueStorage()._scratch = nil}
 
-  /// Empty is the tenant's default network, where the node can carry networks.
+  /// Default: the tenant's default network, if the node supports networking.
   package var networks: [Covey_V1_NetworkAttachment] {
     get {_storage._networks}
     set {_uniqueStorage()._networks = newValue}
   }
 
-  /// Makes it without a network.
+  /// Creates the VM without a network.
   package var noNetwork: Bool {
     get {_storage._noNetwork}
     set {_uniqueStorage()._noNetwork = newValue}
@@ -2163,7 +2163,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `diskLimit`. Subsequent reads from it will return its default value.
   package mutating func clearDiskLimit() {_uniqueStorage()._diskLimit = nil}
 
-  /// Where `ready` is a probe.
+  /// The readiness probe, if `ready` is READY_CHECK_PROBE.
   package var readyProbe: Covey_V1_Probe {
     get {_storage._readyProbe ?? Covey_V1_Probe()}
     set {_uniqueStorage()._readyProbe = newValue}
@@ -2173,7 +2173,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `readyProbe`. Subsequent reads from it will return its default value.
   package mutating func clearReadyProbe() {_uniqueStorage()._readyProbe = nil}
 
-  /// Folders of the host that the caller shares; refused where the caller is not known to be on it.
+  /// Host directories to share. Only local callers may set this.
   package var shares: [Covey_V1_SharedFolder] {
     get {_storage._shares}
     set {_uniqueStorage()._shares = newValue}
@@ -2194,7 +2194,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._protected = newValue}
   }
 
-  /// At most 64, of 256 KiB together.
+  /// At most 64 files, with 256 KiB in total.
   package var files: [Covey_V1_MachineFile] {
     get {_storage._files}
     set {_uniqueStorage()._files = newValue}
@@ -2215,7 +2215,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `health`. Subsequent reads from it will return its default value.
   package mutating func clearHealth() {_uniqueStorage()._health = nil}
 
-  /// The daemon deletes it so long after it was made.
+  /// The time after creation at which the daemon deletes the VM.
   package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
     get {_storage._ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_uniqueStorage()._ttl = newValue}
@@ -2327,10 +2327,10 @@ package nonisolated struct Covey_V1_ListVirtualMachinesRequest: Sendable {
   /// Labels that must match.
   package var labels: Dictionary<String,String> = [:]
 
-  /// At most so many; 0 is the server's choice.
+  /// Maximum number of items; 0 lets the server choose.
   package var pageSize: Int32 = 0
 
-  /// What the last page answered.
+  /// The `next_page_token` of the previous response.
   package var pageToken: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2360,7 +2360,7 @@ package nonisolated struct Covey_V1_WatchVirtualMachinesRequest: Sendable {
 
   package var tenant: String = String()
 
-  /// One machine; absent is all of the tenant.
+  /// The VM to watch. Default: all VMs of the tenant.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}
@@ -2384,7 +2384,7 @@ package nonisolated struct Covey_V1_VirtualMachineEvent: Sendable {
 
   package var event: Covey_V1_VirtualMachineEvent.OneOf_Event? = nil
 
-  /// Made or changed.
+  /// The VM was created or changed.
   package var changed: Covey_V1_VirtualMachine {
     get {
       if case .changed(let v)? = event {return v}
@@ -2393,7 +2393,7 @@ package nonisolated struct Covey_V1_VirtualMachineEvent: Sendable {
     set {event = .changed(newValue)}
   }
 
-  /// Gone for good.
+  /// The VM was deleted.
   package var deleted: Covey_V1_ResourceReference {
     get {
       if case .deleted(let v)? = event {return v}
@@ -2402,7 +2402,7 @@ package nonisolated struct Covey_V1_VirtualMachineEvent: Sendable {
     set {event = .deleted(newValue)}
   }
 
-  /// All that there was has been sent.
+  /// All existing VMs have been sent.
   package var synced: Bool {
     get {
       if case .synced(let v)? = event {return v}
@@ -2411,17 +2411,17 @@ package nonisolated struct Covey_V1_VirtualMachineEvent: Sendable {
     set {event = .synced(newValue)}
   }
 
-  /// The id of the machine that the event is about.
+  /// The VM's ID.
   package var id: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Event: Equatable, Sendable {
-    /// Made or changed.
+    /// The VM was created or changed.
     case changed(Covey_V1_VirtualMachine)
-    /// Gone for good.
+    /// The VM was deleted.
     case deleted(Covey_V1_ResourceReference)
-    /// All that there was has been sent.
+    /// All existing VMs have been sent.
     case synced(Bool)
 
   }
@@ -2440,7 +2440,7 @@ package nonisolated struct Covey_V1_StartVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// Boots, and drops what a suspend has kept.
+  /// Boots from disk and discards saved memory.
   package var cold: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2475,7 +2475,7 @@ package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// How many copies, 1 to 1000; absent is 1.
+  /// The number of forks, 1 to 1000. Default: 1.
   package var count: Int64 {
     get {_count ?? 0}
     set {_count = newValue}
@@ -2485,8 +2485,8 @@ package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
   /// Clears the value of `count`. Subsequent reads from it will return its default value.
   package mutating func clearCount() {self._count = nil}
 
-  /// The copy's name, or with several the beginning of NAME-1, NAME-2 and so on. Absent is the machine's own name with the
-  /// first numbers that are free.
+  /// The fork's name or, for several, the prefix of NAME-1, NAME-2 and so on. Default: the source's name with the first
+  /// free numbers.
   package var newName: String {
     get {_newName ?? String()}
     set {_newName = newValue}
@@ -2515,7 +2515,7 @@ package nonisolated struct Covey_V1_StopVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// How long the guest may take; absent is what its spec says.
+  /// The grace period. Default: the VM's stop timeout.
   package var timeout: SwiftProtobuf.Google_Protobuf_Duration {
     get {_timeout ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_timeout = newValue}
@@ -2525,7 +2525,7 @@ package nonisolated struct Covey_V1_StopVirtualMachineRequest: Sendable {
   /// Clears the value of `timeout`. Subsequent reads from it will return its default value.
   package mutating func clearTimeout() {self._timeout = nil}
 
-  /// Without asking the guest.
+  /// Stops the VM without a graceful shutdown.
   package var force: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2546,7 +2546,7 @@ package nonisolated struct Covey_V1_KillVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// A signal for the machine's program; absent ends the VMM at once.
+  /// A signal for the main process. If unset, the VMM is killed immediately.
   package var signal: Int32 {
     get {_signal ?? 0}
     set {_signal = newValue}
@@ -2590,7 +2590,7 @@ package nonisolated struct Covey_V1_DeleteVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// Also while it runs.
+  /// Deletes the VM even if it is running.
   package var force: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2619,7 +2619,7 @@ package nonisolated struct Covey_V1_ExecStart: Sendable {
 
   package var tenant: String = String()
 
-  /// The exec's id; a repeat with the same one connects to what was started.
+  /// The exec's ID. A repeated request attaches to the existing exec.
   package var requestID: String = String()
 
   package var name: String = String()
@@ -2633,7 +2633,7 @@ package nonisolated struct Covey_V1_ExecStart: Sendable {
   /// Clears the value of `program`. Subsequent reads from it will return its default value.
   package mutating func clearProgram() {self._program = nil}
 
-  /// Goes on without the caller; the call ends once it has started.
+  /// Runs the command in the background. The call ends once it has started.
   package var detach: Bool = false
 
   package var size: Covey_V1_TerminalSize {
@@ -2653,7 +2653,7 @@ package nonisolated struct Covey_V1_ExecStart: Sendable {
   fileprivate var _size: Covey_V1_TerminalSize? = nil
 }
 
-/// What a caller sends to a running program.
+/// Input for a running process.
 package nonisolated struct Covey_V1_ExecInput: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -2686,7 +2686,7 @@ package nonisolated struct Covey_V1_ExecInput: Sendable {
     set {input = .resize(newValue)}
   }
 
-  /// A signal number of Linux.
+  /// A Linux signal number.
   package var signal: Int32 {
     get {
       if case .signal(let v)? = input {return v}
@@ -2702,7 +2702,7 @@ package nonisolated struct Covey_V1_ExecInput: Sendable {
     /// The end of standard input.
     case end(Bool)
     case resize(Covey_V1_TerminalSize)
-    /// A signal number of Linux.
+    /// A Linux signal number.
     case signal(Int32)
 
   }
@@ -2753,10 +2753,10 @@ package nonisolated struct Covey_V1_AttachStart: Sendable {
 
   package var name: String = String()
 
-  /// The exec's id; `main` is the machine's program.
+  /// The exec's ID, or `main` for the main process.
   package var exec: String = String()
 
-  /// Bytes of standard output that the caller has; absent is from the oldest kept.
+  /// The byte offset at which to resume standard output. Default: the oldest retained byte.
   package var stdoutOffset: Int64 {
     get {_stdoutOffset ?? 0}
     set {_stdoutOffset = newValue}
@@ -2784,8 +2784,8 @@ package nonisolated struct Covey_V1_AttachStart: Sendable {
   /// Clears the value of `size`. Subsequent reads from it will return its default value.
   package mutating func clearSize() {self._size = nil}
 
-  /// At most so many of the newest bytes of what was said; then `caught_up` comes, and a program with a terminal is
-  /// asked to draw anew.
+  /// Maximum number of recorded bytes to replay. `caught_up` follows, and a process with a terminal is prompted to
+  /// redraw.
   package var recent: Int64 {
     get {_recent ?? 0}
     set {_recent = newValue}
@@ -2844,10 +2844,10 @@ package nonisolated struct Covey_V1_ExecExit: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The exit code, 128 and the signal where one ended it.
+  /// The exit code, or 128 plus the signal number.
   package var code: Int32 = 0
 
-  /// The signal that ended it.
+  /// The signal that killed the process, if any.
   package var signal: Int32 {
     get {_signal ?? 0}
     set {_signal = newValue}
@@ -2871,7 +2871,7 @@ package nonisolated struct Covey_V1_ExecResponse: Sendable {
 
   package var response: Covey_V1_ExecResponse.OneOf_Response? = nil
 
-  /// The exec's id; the program runs.
+  /// The process has started; this is the exec's ID.
   package var started: String {
     get {
       if case .started(let v)? = response {return v}
@@ -2904,7 +2904,7 @@ package nonisolated struct Covey_V1_ExecResponse: Sendable {
     set {response = .exited(newValue)}
   }
 
-  /// What was said before the call has been sent.
+  /// All recorded output has been sent.
   package var caughtUp: Bool {
     get {
       if case .caughtUp(let v)? = response {return v}
@@ -2916,12 +2916,12 @@ package nonisolated struct Covey_V1_ExecResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Response: Equatable, Sendable {
-    /// The exec's id; the program runs.
+    /// The process has started; this is the exec's ID.
     case started(String)
     case stdout(Data)
     case stderr(Data)
     case exited(Covey_V1_ExecExit)
-    /// What was said before the call has been sent.
+    /// All recorded output has been sent.
     case caughtUp(Bool)
 
   }
@@ -2943,7 +2943,7 @@ package nonisolated struct Covey_V1_ListExecsRequest: Sendable {
   package init() {}
 }
 
-/// A program that Covey started in a guest.
+/// A process that Covey started in a guest.
 package nonisolated struct Covey_V1_Exec: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -2973,7 +2973,7 @@ package nonisolated struct Covey_V1_Exec: Sendable {
   /// Clears the value of `startedAt`. Subsequent reads from it will return its default value.
   package mutating func clearStartedAt() {self._startedAt = nil}
 
-  /// Absent is the image's.
+  /// Unset for the default user.
   package var user: String {
     get {_user ?? String()}
     set {_user = newValue}
@@ -3001,13 +3001,13 @@ package nonisolated struct Covey_V1_SignalExecRequest: Sendable {
 
   package var tenant: String = String()
 
-  /// The machine.
+  /// The VM's name or ID.
   package var name: String = String()
 
-  /// The exec's id.
+  /// The exec's ID.
   package var exec: String = String()
 
-  /// A signal number of Linux; absent is SIGHUP for a program with a terminal, SIGTERM for another.
+  /// A Linux signal number. Default: SIGHUP for a process with a terminal, otherwise SIGTERM.
   package var signal: Int32 {
     get {_signal ?? 0}
     set {_signal = newValue}
@@ -3055,7 +3055,7 @@ package nonisolated struct Covey_V1_LogsRequest: Sendable {
 
   package var name: String = String()
 
-  /// The exec's id; absent is the machine's program, or the console where it has none.
+  /// The exec's ID. Default: the main process, or the console if there is none.
   package var exec: String {
     get {_exec ?? String()}
     set {_exec = newValue}
@@ -3065,10 +3065,10 @@ package nonisolated struct Covey_V1_LogsRequest: Sendable {
   /// Clears the value of `exec`. Subsequent reads from it will return its default value.
   package mutating func clearExec() {self._exec = nil}
 
-  /// The machine's console.
+  /// Reads the serial console.
   package var console: Bool = false
 
-  /// Goes on with what comes.
+  /// Keeps streaming new output.
   package var follow: Bool = false
 
   package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
@@ -3080,7 +3080,7 @@ package nonisolated struct Covey_V1_LogsRequest: Sendable {
   /// Clears the value of `since`. Subsequent reads from it will return its default value.
   package mutating func clearSince() {self._since = nil}
 
-  /// At most so many of the newest lines of what is there.
+  /// Maximum number of existing lines, counted from the end.
   package var tail: Int64 {
     get {_tail ?? 0}
     set {_tail = newValue}
@@ -3175,7 +3175,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._name = newValue}
   }
 
-  /// As in MachineSpec; empty is what its networks say, absent stays.
+  /// As in MachineSpec. An empty string reverts to the networks' policies; unset leaves it unchanged.
   package var egress: String {
     get {_storage._egress ?? String()}
     set {_uniqueStorage()._egress = newValue}
@@ -3185,19 +3185,19 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `egress`. Subsequent reads from it will return its default value.
   package mutating func clearEgress() {_uniqueStorage()._egress = nil}
 
-  /// Ports that are published from now on, beside those that are.
+  /// Ports to publish in addition to the current ones.
   package var publish: [String] {
     get {_storage._publish}
     set {_uniqueStorage()._publish = newValue}
   }
 
-  /// Ports that are not any more, each as [BIND:]HOST[/udp].
+  /// Ports to unpublish, as `[BIND:]HOST[/udp]`.
   package var unpublish: [String] {
     get {_storage._unpublish}
     set {_uniqueStorage()._unpublish = newValue}
   }
 
-  /// A limit without any bound takes the limit away; absent stays.
+  /// An empty limit removes the limit; unset leaves it unchanged.
   package var networkLimit: Covey_V1_TrafficLimit {
     get {_storage._networkLimit ?? Covey_V1_TrafficLimit()}
     set {_uniqueStorage()._networkLimit = newValue}
@@ -3216,7 +3216,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `diskLimit`. Subsequent reads from it will return its default value.
   package mutating func clearDiskLimit() {_uniqueStorage()._diskLimit = nil}
 
-  /// The networks that it has in place of its own; absent stays. A conflict while it runs.
+  /// Replaces the VM's networks, if set. Fails with a conflict while the VM runs.
   package var networks: Covey_V1_NetworkList {
     get {_storage._networks ?? Covey_V1_NetworkList()}
     set {_uniqueStorage()._networks = newValue}
@@ -3226,13 +3226,13 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `networks`. Subsequent reads from it will return its default value.
   package mutating func clearNetworks() {_uniqueStorage()._networks = nil}
 
-  /// Checks it without changing anything.
+  /// Validates the update without applying it.
   package var dryRun: Bool {
     get {_storage._dryRun}
     set {_uniqueStorage()._dryRun = newValue}
   }
 
-  /// What is absent or empty stays.
+  /// This and the following fields are left unchanged if unset.
   package var cpus: Int64 {
     get {_storage._cpus ?? 0}
     set {_uniqueStorage()._cpus = newValue}
@@ -3251,7 +3251,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `memoryBytes`. Subsequent reads from it will return its default value.
   package mutating func clearMemoryBytes() {_uniqueStorage()._memoryBytes = nil}
 
-  /// Larger than it is.
+  /// The new size of the root disk, which can only grow.
   package var diskBytes: Int64 {
     get {_storage._diskBytes ?? 0}
     set {_uniqueStorage()._diskBytes = newValue}
@@ -3261,13 +3261,13 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
   package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
 
-  /// Volumes that it has from now on, beside those that it has.
+  /// Volumes to attach.
   package var attach: [Covey_V1_VolumeMount] {
     get {_storage._attach}
     set {_uniqueStorage()._attach = newValue}
   }
 
-  /// Names or ids of volumes that it has not any more.
+  /// Names or IDs of volumes to detach.
   package var detach: [String] {
     get {_storage._detach}
     set {_uniqueStorage()._detach = newValue}
@@ -3292,7 +3292,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._removedLabels = newValue}
   }
 
-  /// Empty takes it away.
+  /// An empty string removes the description.
   package var description_p: String {
     get {_storage._description_p ?? String()}
     set {_uniqueStorage()._description_p = newValue}
@@ -3330,7 +3330,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `protected`. Subsequent reads from it will return its default value.
   package mutating func clearProtected() {_uniqueStorage()._protected = nil}
 
-  /// The spec's revision that the change is made for (metadata.revision); a conflict where it is another one by then.
+  /// If set, the update fails with a conflict unless `metadata.revision` has this value.
   package var expectedRevision: Int64 {
     get {_storage._expectedRevision ?? 0}
     set {_uniqueStorage()._expectedRevision = newValue}
@@ -3349,7 +3349,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `health`. Subsequent reads from it will return its default value.
   package mutating func clearHealth() {_uniqueStorage()._health = nil}
 
-  /// From now on; 0 is never, absent stays.
+  /// Counted from now. 0 disables expiry; unset leaves it unchanged.
   package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
     get {_storage._ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_uniqueStorage()._ttl = newValue}
@@ -3359,7 +3359,7 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
   package mutating func clearTtl() {_uniqueStorage()._ttl = nil}
 
-  /// 0 is never, absent stays.
+  /// 0 disables the idle stop; unset leaves it unchanged.
   package var idleStop: SwiftProtobuf.Google_Protobuf_Duration {
     get {_storage._idleStop ?? SwiftProtobuf.Google_Protobuf_Duration()}
     set {_uniqueStorage()._idleStop = newValue}
@@ -3402,7 +3402,7 @@ package nonisolated struct Covey_V1_NetworkList: Sendable {
   package init() {}
 }
 
-/// A port that a program in a guest listens on.
+/// A listening port in a guest.
 package nonisolated struct Covey_V1_ListeningPort: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -3410,7 +3410,7 @@ package nonisolated struct Covey_V1_ListeningPort: Sendable {
 
   package var transport: Covey_V1_TransportProtocol = .unspecified
 
-  /// `0.0.0.0` and `::` are every one.
+  /// `0.0.0.0` and `::` mean all addresses.
   package var address: String = String()
 
   package var port: UInt32 = 0
@@ -3474,7 +3474,7 @@ package nonisolated struct Covey_V1_GetFiguresRequest: Sendable {
 
   package var tenant: String = String()
 
-  /// Empty is all machines of the tenant that run.
+  /// Default: all running VMs of the tenant.
   package var names: [String] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3494,7 +3494,7 @@ package nonisolated struct Covey_V1_GetFiguresResponse: Sendable {
   package init() {}
 }
 
-/// A machine and what it has used, or why that is not known.
+/// A VM's resource usage, or the error that prevented reading it.
 package nonisolated struct Covey_V1_MachineUse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -3530,7 +3530,7 @@ package nonisolated struct Covey_V1_MachineUse: Sendable {
   fileprivate var _error: Covey_V1_Error? = nil
 }
 
-/// What a machine has used since its VMM was started.
+/// A VM's resource usage since its VMM started.
 package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -3556,7 +3556,7 @@ package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
     set {_uniqueStorage()._memoryBytes = newValue}
   }
 
-  /// As the guest sees it; absent where it does not answer.
+  /// As reported by the guest. Unset if it does not respond.
   package var guestMemoryTotal: UInt64 {
     get {_storage._guestMemoryTotal ?? 0}
     set {_uniqueStorage()._guestMemoryTotal = newValue}
@@ -3615,19 +3615,19 @@ package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
     set {_uniqueStorage()._sentPackets = newValue}
   }
 
-  /// Refused by its egress policy.
+  /// Packets denied by the egress policy.
   package var deniedPackets: UInt64 {
     get {_storage._deniedPackets}
     set {_uniqueStorage()._deniedPackets = newValue}
   }
 
-  /// With a source that is not its own.
+  /// Packets dropped for a spoofed source.
   package var forgedPackets: UInt64 {
     get {_storage._forgedPackets}
     set {_uniqueStorage()._forgedPackets = newValue}
   }
 
-  /// Of memory_bytes what is the template's; the rest is the machine's alone. Absent where that is not known.
+  /// The part of `memory_bytes` shared with a template, if known.
   package var sharedMemoryBytes: UInt64 {
     get {_storage._sharedMemoryBytes ?? 0}
     set {_uniqueStorage()._sharedMemoryBytes = newValue}
@@ -3637,7 +3637,7 @@ package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
   /// Clears the value of `sharedMemoryBytes`. Subsequent reads from it will return its default value.
   package mutating func clearSharedMemoryBytes() {_uniqueStorage()._sharedMemoryBytes = nil}
 
-  /// Tells the template that its memory is of from all others; absent where its memory is its own.
+  /// Identifies the memory template. Unset if the VM shares no memory.
   package var template: String {
     get {_storage._template ?? String()}
     set {_uniqueStorage()._template = newValue}
@@ -3647,7 +3647,7 @@ package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
   /// Clears the value of `template`. Subsequent reads from it will return its default value.
   package mutating func clearTemplate() {_uniqueStorage()._template = nil}
 
-  /// What this template takes on its host, once for all machines that have it.
+  /// The template's size on the host. Count it once for all VMs that share it.
   package var templateBytes: UInt64 {
     get {_storage._templateBytes ?? 0}
     set {_uniqueStorage()._templateBytes = newValue}
@@ -3675,7 +3675,7 @@ package nonisolated struct Covey_V1_RenameVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// A DNS label that no machine of the tenant has.
+  /// A DNS label that is unique among the tenant's VMs.
   package var newName: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -3694,7 +3694,7 @@ package nonisolated struct Covey_V1_CloneVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// A DNS label that no machine of the tenant has.
+  /// A DNS label that is unique among the tenant's VMs.
   package var newName: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()

@@ -1,4 +1,4 @@
-/// Disks of their own that outlive the machines that they are attached to.
+/// Volumes: persistent disks that outlive VMs.
 
 // DO NOT EDIT.
 // swift-format-ignore-file
@@ -164,6 +164,10 @@ extension Covey_V1_Volumes {
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
         /// Handle the "Create" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateVolumeRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -178,6 +182,10 @@ extension Covey_V1_Volumes {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a volume.
+        ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_GetVolumeRequest` messages.
         ///   - context: Context providing information about the RPC.
@@ -191,6 +199,10 @@ extension Covey_V1_Volumes {
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Volume>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's volumes.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ListVolumesRequest` messages.
@@ -208,7 +220,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has it.
+        /// > Deletes a volume. Fails with a conflict while it is attached.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DeleteVolumeRequest` messages.
@@ -226,7 +238,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it larger. Machines see that at their next start.
+        /// > Grows a volume. VMs see the new size at their next start.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_ResizeVolumeRequest` messages.
@@ -244,7 +256,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SnapshotVolumeRequest` messages.
@@ -262,7 +274,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives it to a machine, which sees it from its next start on.
+        /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_AttachVolumeRequest` messages.
@@ -280,7 +292,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes it from a machine. A conflict while the machine runs.
+        /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DetachVolumeRequest` messages.
@@ -305,6 +317,10 @@ extension Covey_V1_Volumes {
     package protocol ServiceProtocol: Covey_V1_Volumes.StreamingServiceProtocol {
         /// Handle the "Create" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVolumeRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -319,6 +335,10 @@ extension Covey_V1_Volumes {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVolumeRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -332,6 +352,10 @@ extension Covey_V1_Volumes {
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Volume>
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's volumes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVolumesRequest` message.
@@ -349,7 +373,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has it.
+        /// > Deletes a volume. Fails with a conflict while it is attached.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -367,7 +391,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it larger. Machines see that at their next start.
+        /// > Grows a volume. VMs see the new size at their next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizeVolumeRequest` message.
@@ -385,7 +409,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -403,7 +427,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives it to a machine, which sees it from its next start on.
+        /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_AttachVolumeRequest` message.
@@ -421,7 +445,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes it from a machine. A conflict while the machine runs.
+        /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DetachVolumeRequest` message.
@@ -444,6 +468,10 @@ extension Covey_V1_Volumes {
     package protocol SimpleServiceProtocol: Covey_V1_Volumes.ServiceProtocol {
         /// Handle the "Create" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateVolumeRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -458,6 +486,10 @@ extension Covey_V1_Volumes {
 
         /// Handle the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a volume.
+        ///
         /// - Parameters:
         ///   - request: A `Covey_V1_GetVolumeRequest` message.
         ///   - context: Context providing information about the RPC.
@@ -471,6 +503,10 @@ extension Covey_V1_Volumes {
         ) async throws -> Covey_V1_Volume
 
         /// Handle the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's volumes.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ListVolumesRequest` message.
@@ -488,7 +524,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has it.
+        /// > Deletes a volume. Fails with a conflict while it is attached.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DeleteVolumeRequest` message.
@@ -506,7 +542,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it larger. Machines see that at their next start.
+        /// > Grows a volume. VMs see the new size at their next start.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_ResizeVolumeRequest` message.
@@ -524,7 +560,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SnapshotVolumeRequest` message.
@@ -542,7 +578,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives it to a machine, which sees it from its next start on.
+        /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_AttachVolumeRequest` message.
@@ -560,7 +596,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes it from a machine. A conflict while the machine runs.
+        /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DetachVolumeRequest` message.
@@ -882,6 +918,10 @@ extension Covey_V1_Volumes {
     package protocol ClientProtocol: Sendable {
         /// Call the "Create" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVolumeRequest` message.
         ///   - serializer: A serializer for `Covey_V1_CreateVolumeRequest` messages.
@@ -901,6 +941,10 @@ extension Covey_V1_Volumes {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVolumeRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetVolumeRequest` messages.
@@ -919,6 +963,10 @@ extension Covey_V1_Volumes {
         ) async throws -> Result where Result: Sendable
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's volumes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVolumesRequest` message.
@@ -941,7 +989,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has it.
+        /// > Deletes a volume. Fails with a conflict while it is attached.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -964,7 +1012,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it larger. Machines see that at their next start.
+        /// > Grows a volume. VMs see the new size at their next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizeVolumeRequest` message.
@@ -987,7 +1035,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1010,7 +1058,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives it to a machine, which sees it from its next start on.
+        /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_AttachVolumeRequest` message.
@@ -1033,7 +1081,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes it from a machine. A conflict while the machine runs.
+        /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DetachVolumeRequest` message.
@@ -1071,6 +1119,10 @@ extension Covey_V1_Volumes {
 
         /// Call the "Create" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateVolumeRequest` message.
         ///   - serializer: A serializer for `Covey_V1_CreateVolumeRequest` messages.
@@ -1101,6 +1153,10 @@ extension Covey_V1_Volumes {
 
         /// Call the "Get" method.
         ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a volume.
+        ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_GetVolumeRequest` message.
         ///   - serializer: A serializer for `Covey_V1_GetVolumeRequest` messages.
@@ -1130,6 +1186,10 @@ extension Covey_V1_Volumes {
         }
 
         /// Call the "List" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the tenant's volumes.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ListVolumesRequest` message.
@@ -1163,7 +1223,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > A conflict while a machine has it.
+        /// > Deletes a volume. Fails with a conflict while it is attached.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -1197,7 +1257,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Makes it larger. Machines see that at their next start.
+        /// > Grows a volume. VMs see the new size at their next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_ResizeVolumeRequest` message.
@@ -1231,7 +1291,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1265,7 +1325,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Gives it to a machine, which sees it from its next start on.
+        /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_AttachVolumeRequest` message.
@@ -1299,7 +1359,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Takes it from a machine. A conflict while the machine runs.
+        /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DetachVolumeRequest` message.
@@ -1336,6 +1396,10 @@ extension Covey_V1_Volumes {
 extension Covey_V1_Volumes.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a volume.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateVolumeRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1361,6 +1425,10 @@ extension Covey_V1_Volumes.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a volume.
+    ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_GetVolumeRequest` message.
     ///   - options: Options to apply to this RPC.
@@ -1385,6 +1453,10 @@ extension Covey_V1_Volumes.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's volumes.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ListVolumesRequest` message.
@@ -1413,7 +1485,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A conflict while a machine has it.
+    /// > Deletes a volume. Fails with a conflict while it is attached.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DeleteVolumeRequest` message.
@@ -1442,7 +1514,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes it larger. Machines see that at their next start.
+    /// > Grows a volume. VMs see the new size at their next start.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_ResizeVolumeRequest` message.
@@ -1471,7 +1543,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+    /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1500,7 +1572,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives it to a machine, which sees it from its next start on.
+    /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_AttachVolumeRequest` message.
@@ -1529,7 +1601,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Takes it from a machine. A conflict while the machine runs.
+    /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DetachVolumeRequest` message.
@@ -1560,6 +1632,10 @@ extension Covey_V1_Volumes.ClientProtocol {
 extension Covey_V1_Volumes.ClientProtocol {
     /// Call the "Create" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a volume.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1589,6 +1665,10 @@ extension Covey_V1_Volumes.ClientProtocol {
 
     /// Call the "Get" method.
     ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a volume.
+    ///
     /// - Parameters:
     ///   - message: request message to send.
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1617,6 +1697,10 @@ extension Covey_V1_Volumes.ClientProtocol {
     }
 
     /// Call the "List" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the tenant's volumes.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1649,7 +1733,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > A conflict while a machine has it.
+    /// > Deletes a volume. Fails with a conflict while it is attached.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1682,7 +1766,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Makes it larger. Machines see that at their next start.
+    /// > Grows a volume. VMs see the new size at their next start.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1715,7 +1799,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Copies it to a new volume. A conflict while a machine that may write to it runs.
+    /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1748,7 +1832,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Gives it to a machine, which sees it from its next start on.
+    /// > Attaches a volume to a VM: by hot-plug if possible, otherwise at its next start.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1781,7 +1865,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Takes it from a machine. A conflict while the machine runs.
+    /// > Detaches a volume. For a running VM this requires hot-plug, and completes asynchronously.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -8,7 +8,7 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
-/// Disks of their own that outlive the machines that they are attached to.
+/// Volumes: persistent disks that outlive VMs.
 
 package import SwiftProtobuf
 
@@ -99,7 +99,7 @@ package nonisolated struct Covey_V1_Volume: @unchecked Sendable {
   fileprivate var _storage = _StorageClass.defaultInstance
 }
 
-/// A machine that has a volume.
+/// A VM that a volume is attached to.
 package nonisolated struct Covey_V1_VolumeAttachment: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -107,7 +107,7 @@ package nonisolated struct Covey_V1_VolumeAttachment: Sendable {
 
   package var machineID: String = String()
 
-  /// The machine's name when the volume was attached.
+  /// The VM's name.
   package var name: String = String()
 
   package var path: String = String()
@@ -128,7 +128,7 @@ package nonisolated struct Covey_V1_VolumeSpec: Sendable {
 
   package var format: Covey_V1_VolumeFormat = .unspecified
 
-  /// The id of the volume that it was copied from.
+  /// The ID of the volume that it was copied from.
   package var source: String {
     get {_source ?? String()}
     set {_source = newValue}
@@ -138,7 +138,7 @@ package nonisolated struct Covey_V1_VolumeSpec: Sendable {
   /// Clears the value of `source`. Subsequent reads from it will return its default value.
   package mutating func clearSource() {self._source = nil}
 
-  /// One that may write, or any number that may read.
+  /// One writer, or any number of readers.
   package var attachments: [Covey_V1_VolumeAttachment] = []
 
   package var deleting: Bool = false
@@ -250,7 +250,7 @@ package nonisolated struct Covey_V1_CreateVolumeRequest: Sendable {
 
   package var sizeBytes: Int64 = 0
 
-  /// Unspecified is ext4.
+  /// Default: ext4.
   package var format: Covey_V1_VolumeFormat = .unspecified
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -345,7 +345,7 @@ package nonisolated struct Covey_V1_SnapshotVolumeRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// The volume that is copied.
+  /// The source volume.
   package var name: String = String()
 
   /// The new volume's name, a DNS label.
@@ -369,10 +369,10 @@ package nonisolated struct Covey_V1_AttachVolumeRequest: Sendable {
 
   package var name: String = String()
 
-  /// The machine, by name or id.
+  /// The VM's name or ID.
   package var machine: String = String()
 
-  /// Absolute: where it is mounted; for a raw one, the link to its device.
+  /// The absolute mount point or, for a raw volume, the path of a link to its device.
   package var path: String = String()
 
   package var readOnly: Bool = false
