@@ -32,9 +32,9 @@ struct HostCheckTests {
     @Test("where it cannot run, the facts say why and what to do")
     func reasons() throws {
         let cases: [(HostCheck, String)] = [
-            (Self.check(.missing), "cloud-hypervisor is not installed; install 52.0 or later into PATH"),
-            (Self.check(.version("51.0")), "cloud-hypervisor 51.0 is too old; install 52.0 or later into PATH"),
-            (Self.check(.broken("x")), "cloud-hypervisor does not answer: x; install 52.0 or later into PATH"),
+            (Self.check(.missing), "cloud-hypervisor is not installed; install 52.0 or later in PATH"),
+            (Self.check(.version("51.0")), "cloud-hypervisor 51.0 is too old; install 52.0 or later in PATH"),
+            (Self.check(.broken("x")), "cloud-hypervisor does not respond: x; install 52.0 or later in PATH"),
             (
                 Self.check(.version("53.0"), .unusable("/dev/kvm does not exist", remedy: "modprobe kvm_intel")),
                 "/dev/kvm does not exist; modprobe kvm_intel"
@@ -72,8 +72,8 @@ struct HostCheckTests {
         }
         try writeFileAtomically("\(folder)/cpuinfo", Array("flags\t\t: fpu vmx\n".utf8))
         #expect(HostCheck.ask(HostCheck.find("\(folder)/good")) == .version("52.0"))
-        #expect(HostCheck.ask("\(folder)/mute") == .broken("it does not say its version"))
-        #expect(HostCheck.ask("\(folder)/bad") == .broken("it does not say its version"))
+        #expect(HostCheck.ask("\(folder)/mute") == .broken("it does not report its version"))
+        #expect(HostCheck.ask("\(folder)/bad") == .broken("it does not report its version"))
         #expect(HostCheck.find("\(folder)/none") == nil)
         #expect(HostCheck.ask(nil) == .missing)
         #expect(
@@ -83,7 +83,7 @@ struct HostCheckTests {
             Issue.record("/dev/null makes machines")
             return
         }
-        #expect(reason.hasPrefix("/dev/null makes no machine"))
+        #expect(reason.hasPrefix("/dev/null cannot create a VM"))
         try removeTree(folder)
     }
 

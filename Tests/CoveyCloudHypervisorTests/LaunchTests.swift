@@ -109,7 +109,7 @@ struct LaunchTests {
             let plan = try rig.plan()
             let error = await #expect(throws: CoveyError.self) { _ = try await rig.driver.launch(plan) }
             #expect(
-                error?.message == "cloud-hypervisor ended with status 1: cloud-hypervisor: 1ms: <vmm> ERROR: no KVM")
+                error?.message == "cloud-hypervisor exited with status 1: cloud-hypervisor: 1ms: <vmm> ERROR: no KVM")
             #expect(try rig.runFiles() == [])
         }
     }

@@ -50,7 +50,7 @@ struct EtcdCertificateTests {
             let date = Timestamp(milliseconds: Int64(end.timeIntervalSince1970) * 1000).description
             func names(_ error: CoveyError?) -> Bool {
                 guard let error else { return false }
-                return error.message.contains("\(cluster.folder)/client.pem ended at \(date.dropLast(5))")
+                return error.message.contains("\(cluster.folder)/client.pem expired at \(date.dropLast(5))")
                     && error.remedy?.contains("by rename") == true
             }
             try await cluster.members[0].kill()
@@ -69,7 +69,7 @@ struct EtcdCertificateTests {
             try writeFileAtomically("\(cluster.folder)/client.pem", Array("nothing".utf8))
             try await eventually {
                 do { _ = try await store.get("t/a") } catch let error as CoveyError {
-                    return error.remedy?.contains("are PEM, and belong together") == true
+                    return error.remedy?.contains("are PEM, and match") == true
                 }
                 return false
             }
@@ -91,7 +91,7 @@ struct EtcdCertificateTests {
             var times = EtcdTimes.short
             times.call = .seconds(2)
             let error = await #expect(throws: CoveyError.self) { try await EtcdStore.open(address, times: times) }
-            #expect(error?.message.contains("no authority in \(file) counts: the last ended at 2") == true)
+            #expect(error?.message.contains("no CA certificate in \(file) is valid: the last expired at 2") == true)
         }
     }
 

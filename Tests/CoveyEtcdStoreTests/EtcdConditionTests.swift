@@ -74,7 +74,7 @@ struct EtcdConditionTests {
                     + "fcntl.ioctl(os.open('\(bad.place)', os.O_RDONLY), 0x8004587D, struct.pack('I', 2))"
                 _ = try await tool("python3", ["-c", shutdown])
                 try await hosts[0].store.keep("t/a")
-                try await eventually { bad.troubles["member"]?.message.contains("its disk fails") == true }
+                try await eventually { bad.troubles["member"]?.message.contains("its disk is failing") == true }
                 let starts = bad.supervisor.starts
                 for index in 0..<20 { try await hosts[1].store.keep("t/on-\(index)") }
                 #expect(bad.supervisor.starts == starts && bad.troubles["member"]?.remedy?.contains("disk") == true)

@@ -208,12 +208,12 @@ struct EtcdFaultTests {
             try await cluster.members[1].kill()
             await store.health.look()
             let one = store.health.trouble?.error
-            #expect(one?.message.contains("2 of 3 members serve") == true, "\(String(describing: one))")
+            #expect(one?.message.contains("2 of 3 members are healthy") == true, "\(String(describing: one))")
             #expect(one?.message.contains("\(cluster.members[1].endpoint)") == true && one?.remedy != nil)
             try await cluster.members[2].kill()
             try await eventually {
                 await store.health.look()
-                return store.health.trouble?.error.message.contains("knows no leader") == true
+                return store.health.trouble?.error.message.contains("has no leader") == true
             }
             let read = await #expect(throws: CoveyError.self) { try await store.get("t/a") }
             #expect(read?.code == .unavailable)

@@ -144,7 +144,7 @@ struct EtcdJoinTests {
             try await eventually { third.troubles["join"]?.message.contains("another member") == true }
             for index in 0..<20 { try await first.store.keep("t/\(index)") }
             try await eventually { second.troubles["join"]?.code == .deadline }
-            #expect(second.troubles["join"]?.remedy?.contains("start the daemon anew") == true)
+            #expect(second.troubles["join"]?.remedy?.contains("restart the daemon") == true)
             #expect(try second.phase == .joining && second.supervisor.pid == nil)
             try await third.votes()
             #expect(try await first.members().count == 2)
@@ -169,7 +169,7 @@ struct EtcdJoinTests {
             #expect(try await hosts[0].members().count == 2)
             // Its host comes back, is told, and joins as another one.
             try await hosts[1].start(joining: [hosts[0]])
-            try await eventually { hosts[1].troubles["join"]?.message.contains("removed before it voted") == true }
+            try await eventually { hosts[1].troubles["join"]?.message.contains("removed before its promotion") == true }
             await hosts[1].stop()
             try await hosts[1].start(joining: [hosts[0]])
             try await hosts[1].votes()

@@ -21,7 +21,7 @@ struct EtcdMemberTests {
         guard case .stay(let error) = life.ended(facts(.exited(1), disk: .failing("EIO")), place: place) else {
             return #expect(Bool(false), "it was started again")
         }
-        #expect(error.message.contains("its disk fails (EIO)"))
+        #expect(error.message.contains("its disk is failing (EIO)"))
         var follower = MemberLife()
         let ends = (0..<3).map { _ in
             follower.ended(facts(.signalled(6), served: false, isFollower: true), place: place)

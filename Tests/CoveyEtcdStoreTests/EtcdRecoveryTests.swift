@@ -43,7 +43,7 @@ struct EtcdRecoveryTests {
             let early = await #expect(throws: CoveyError.self) {
                 _ = try await last.member().recover(from: nil, replaces: false)
             }
-            #expect(early?.code == .conflict && early?.message.contains("answers") == true, "\(early as Any)")
+            #expect(early?.code == .conflict && early?.message.contains("is responding") == true, "\(early as Any)")
             for host in hosts.dropLast() { try await host.lose() }
             let before = try #require(try last.folder.load())
             try await recover(last, from: nil, dyingAt: ["recovery.intended", "recovery.done"])

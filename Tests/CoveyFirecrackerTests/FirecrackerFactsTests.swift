@@ -37,13 +37,13 @@ struct FirecrackerFactsTests {
             #expect(error?.remedy?.contains("--driver qemu") == true)
         }
         expect("not installed") { $0.program = .missing }
-        expect("does not answer: it fell") { $0.program = .broken("it fell") }
+        expect("does not respond: it fell") { $0.program = .broken("it fell") }
         expect("1.16.1 is too old") { $0.program = .answers(version: "1.16.1") }
         expect("1.9.0 is too old") { $0.program = .answers(version: "1.9.0") }
         expect("/dev/kvm does not exist") { $0.kvm = .absent }
-        expect("may not be opened") { $0.kvm = .forbidden }
-        expect("makes no machine: busy") { $0.kvm = .failing("busy") }
-        expect("root alone") { $0.kvm = .rootOnly }
+        expect("no permission to open") { $0.kvm = .forbidden }
+        expect("cannot create a VM: busy") { $0.kvm = .failing("busy") }
+        expect("only root") { $0.kvm = .rootOnly }
         expect("neither vmx nor svm") { $0.hasVirtualisationFlag = false }
         expect("this host is aarch64") { $0.machine = "aarch64" }
     }

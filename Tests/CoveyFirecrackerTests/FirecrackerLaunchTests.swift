@@ -197,7 +197,7 @@ struct FirecrackerLaunchTests {
             let error = await expectError(.failure) { _ = try await copy.launch() }
             #expect(
                 error?.message.contains("it is; broken: \(run.folder)/root") == true, "\(String(describing: error))")
-            #expect(error?.causes.contains { $0.hasPrefix("not undone") } == false)
+            #expect(error?.causes.contains { $0.hasPrefix("rollback failed") } == false)
             try await run.expectNothingLeft()
         }
     }
@@ -243,7 +243,7 @@ struct FirecrackerLaunchTests {
             copy = run
             copy.plan.kernel = "\(run.folder)/initramfs"
             let garbage = await expectError(.corrupt) { [copy] in _ = try await copy.launch() }
-            #expect(garbage?.message.contains("no ELF file") == true)
+            #expect(garbage?.message.contains("not an ELF file") == true)
             copy = run
             try check("chmod") { chmod("\(run.folder)/initramfs", 0o600) }
             await expectError(.denied) { [copy] in _ = try await copy.launch() }

@@ -145,7 +145,7 @@ struct LyingRegistryTests {
             FakeServer.Answer(status: 307, headers: ["Location": "\(request.path)x"])
         }
         #expect(error?.code == .failure)
-        #expect(error?.message.contains("redirects without end") == true)
+        #expect(error?.message.contains("redirects too many times") == true)
     }
 
     @Test("credentials do not follow a redirect to another origin")

@@ -56,7 +56,7 @@ struct LongPackageTests {
         #expect(try await host.run("systemctl is-system-running").text == "running\n")
         try await healthy(host)
         let found = try await host.run("covey doctor")
-        for line in ["control groups of version 2 with cpu, memory and pids", "available (kvm, tcg)"] {
+        for line in ["cgroup v2 with cpu, memory and pids", "available (kvm, tcg)"] {
             #expect(found.text.contains(line), "\(line): \(found)")
         }
     }

@@ -19,7 +19,7 @@ struct SSHTests {
         #expect(try await user.ssh("ann@box.vm", "id -un; pwd").text == "ann\n/tmp\n")
         let nobody = try await user.ssh("nobody-there@box.vm", "id")
         #expect(nobody.code == 255)
-        #expect(nobody.error.contains("error: the machine has no user nobody-there"), "\(nobody)")
+        #expect(nobody.error.contains("error: the VM has no user nobody-there"), "\(nobody)")
         // Of ours nothing is on the disk, and nothing of the server's is in the session.
         let clean = try await user.ssh("box.vm", "env; ls -A /etc /var/log /root; cat /proc/self/maps")
         #expect(clean.code == 0)

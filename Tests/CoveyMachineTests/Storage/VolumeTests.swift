@@ -158,7 +158,7 @@ struct VolumeTests {
         try await host.succeed("vm", "kill", "victim")
         try await host.succeed("vm", "rm", "victim")
         let reader = try await host.run("vm", "create", "--name", "reader", "--volume", "dirty:/data:ro", "busybox")
-        #expect(reader.code == 4 && reader.isClearError && reader.error.contains("not unmounted in order"), "\(reader)")
+        #expect(reader.code == 4 && reader.isClearError && reader.error.contains("not unmounted cleanly"), "\(reader)")
         try await eventually("the machine that could not start is gone") { try await host.isGone("reader") }
         #expect(try await host.volume("dirty").spec.attachments.isEmpty)
         let repaired = try await host.succeed(
