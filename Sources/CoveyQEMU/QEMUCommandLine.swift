@@ -145,6 +145,8 @@ struct QEMUCommandLine: Sendable {
             // A guest that gets little time loses ticks, takes the clock that counts them for the right one, and is late by
             // seconds soon. Emulation gives no speculation to mitigate.
             arguments += ["tsc=reliable", "no_timer_check", "mitigations=off"]
+            // The self-tests of the crypto algorithms are a quarter of an emulated kernel's boot.
+            arguments.append("cryptomgr.notests")
         }
         return arguments + plan.kernelArguments
     }

@@ -249,7 +249,7 @@ private let goldenLine = """
     -initrd
     /dev/fd/12
     -append
-    quiet reboot=t panic=-1 console=ttyS0 pci=off tsc_early_khz=2600000 lpj=5200000 tsc=reliable no_timer_check mitigations=off covey.x=1 loglevel=4
+    quiet reboot=t panic=-1 console=ttyS0 pci=off tsc_early_khz=2600000 lpj=5200000 tsc=reliable no_timer_check mitigations=off cryptomgr.notests covey.x=1 loglevel=4
     -add-fd
     fd=13,set=13
     -add-fd
