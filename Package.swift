@@ -59,7 +59,7 @@ let base: [Target] = [
         name: "CCovey",
         cSettings: [.define("_GNU_SOURCE"), .enableWarning("all"), .treatAllWarnings(as: .error)]
     ),
-    .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive")]),
+    .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive"), .linkedLibrary("z")]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
     module("CoveyValues", []),
     module("CoveyModel", ["CoveyValues"]),
@@ -95,7 +95,7 @@ let adapters: [Target] = [
         "CoveyRegistry",
         [
             "CoveyImages", "CoveyModel", "CoveySystem", "CCovey", "CArchive", asyncHTTPClient, nioCore, nioHTTP1,
-            nioSSL, crypto,
+            nioSSL, crypto, "CoveyArchive",
         ]),
     // Without packages, so that its conformance suite can also be a static program.
     module("CoveyRootDisks", ["CoveyImages", "CoveyModel", "CoveySystem", "CCovey"]),

@@ -1,3 +1,4 @@
+internal import CArchive
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
@@ -92,12 +93,13 @@ enum KernelFile {
         let file = try openFile(target, [.writeOnly, .create, .exclusive])
         var digest = Digest()
         var length = 0
-        var checksum = CRC32()
+        // libarchive does not verify the checksum of a gzip stream.
+        var checksum: UInt = 0
         func take(_ bytes: UnsafeRawBufferPointer) throws {
             try cancellation.check()
             length += bytes.count
             digest.update(bytes)
-            if image.checksum != nil { checksum.update(bytes) }
+            if image.checksum != nil { checksum = crc32_z(checksum, bytes.bindMemory(to: UInt8.self).baseAddress, bytes.count) }
             try writeAll(file.raw, bytes, target)
         }
         func damaged(_ cause: (any Error)?) -> CoveyError {
@@ -117,7 +119,7 @@ enum KernelFile {
             throw damaged(ToolMessage(description: error.description))
         }
         guard length == image.unpackedLength else { throw damaged(ToolMessage(description: "its length is wrong")) }
-        guard image.checksum == nil || image.checksum == checksum.value else {
+        guard image.checksum == nil || image.checksum == UInt32(checksum) else {
             throw damaged(ToolMessage(description: "its checksum is wrong"))
         }
         return digest.text()

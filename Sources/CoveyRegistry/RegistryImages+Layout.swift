@@ -1,3 +1,4 @@
+internal import CoveyArchive
 package import CoveyImages
 package import CoveyModel
 internal import CoveySystem
@@ -56,10 +57,15 @@ extension RegistryImages {
             try readFile(blobs.path(digests[0]), limit: Manifest.limit)
         }
         let index = try LayoutIndex(origin, manifest: digests[0], bytes: manifestBytes).bytes()
-        try await output(TarWriter.file("oci-layout", Array(#"{"imageLayoutVersion":"1.0.0"}"#.utf8)))
-        try await output(TarWriter.file("index.json", index))
+        func header(_ name: String, size: Int64) -> [UInt8] {
+            TarHeader.bytes(TarEntry(name: Array(name.utf8), kind: .file, size: size))
+        }
+        func padding(after size: Int64) -> [UInt8] { Array(repeating: 0, count: TarHeader.padding(after: size)) }
+        for (name, content) in [("oci-layout", Array(#"{"imageLayoutVersion":"1.0.0"}"#.utf8)), ("index.json", index)] {
+            try await output(header(name, size: Int64(content.count)) + content + padding(after: Int64(content.count)))
+        }
         for (digest, size) in zip(digests, sizes) {
-            try await output(TarWriter.header("blobs/sha256/\(digest.hex)", size: size))
+            try await output(header("blobs/sha256/\(digest.hex)", size: size))
             let path = blobs.path(digest)
             let file = OpenBlob(try await pool.run { _ in try openFile(path, [.readOnly, .noFollow]).release() })
             while true {
@@ -67,9 +73,9 @@ extension RegistryImages {
                 if part.isEmpty { break }
                 try await output(part)
             }
-            try await output(TarWriter.padding(after: size))
+            try await output(padding(after: size))
         }
-        try await output(TarWriter.end)
+        try await output(TarHeader.end)
     }
 }
 
@@ -103,50 +109,5 @@ private struct LayoutIndex: Encodable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Array(try encoder.encode(self))
-    }
-}
-
-/// Files of a tar, for names of at most 100 bytes. Source: POSIX, pax, "ustar Interchange Format".
-enum TarWriter {
-    /// The end of an archive.
-    static let end = [UInt8](repeating: 0, count: 1024)
-
-    /// A whole small file.
-    static func file(_ name: String, _ content: [UInt8]) -> [UInt8] {
-        header(name, size: Int64(content.count)) + content + padding(after: Int64(content.count))
-    }
-
-    /// What follows a file's content.
-    static func padding(after size: Int64) -> [UInt8] {
-        [UInt8](repeating: 0, count: Int((512 - size % 512) % 512))
-    }
-
-    /// The head of a file; sizes beyond octal's eight GiB are written in base 256, as GNU tar does it.
-    static func header(_ name: String, size: Int64) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: 512)
-        func put(_ text: some Sequence<UInt8>, at offset: Int) {
-            for (index, byte) in text.enumerated() { bytes[offset + index] = byte }
-        }
-        func octal(_ number: Int64, digits: Int) -> [UInt8] {
-            let text = String(number, radix: 8)
-            return Array((String(repeating: "0", count: max(0, digits - text.count)) + text).utf8)
-        }
-        put(name.utf8.prefix(100), at: 0)
-        put(octal(0o644, digits: 7), at: 100)
-        put(octal(0, digits: 7), at: 108)
-        put(octal(0, digits: 7), at: 116)
-        if size < 1 << 33 {
-            put(octal(size, digits: 11), at: 124)
-        } else {
-            bytes[124] = 0x80
-            for index in 0..<8 { bytes[128 + index] = UInt8(truncatingIfNeeded: size >> (56 - 8 * Int64(index))) }
-        }
-        put(octal(0, digits: 11), at: 136)
-        put(Array(repeating: 32, count: 8), at: 148)
-        bytes[156] = 48
-        put("ustar\u{0}00".utf8, at: 257)
-        let sum = bytes.reduce(0) { $0 + Int64($1) }
-        put(octal(sum, digits: 6) + [0, 32], at: 148)
-        return bytes
     }
 }

@@ -73,4 +73,7 @@ int64_t archive_entry_uid(struct archive_entry *);
 int archive_entry_xattr_next(struct archive_entry *, const char **name, const void **value, size_t *size);
 int archive_entry_xattr_reset(struct archive_entry *);
 
+// zlib.
+unsigned long crc32_z(unsigned long crc, const unsigned char *bytes, size_t size);
+
 #endif
