@@ -1,4 +1,3 @@
-internal import CCovey
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
@@ -21,8 +20,6 @@ struct HostProgram: Sendable {
     let package: String
 
     private static let folders = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin", "/bin"]
-    private static let limit: Int32 = 30000
-    private static let largest = 256 << 20
 
     static let nft = HostProgram(name: "nft", package: "nftables")
 
@@ -34,41 +31,12 @@ struct HostProgram: Sendable {
         guard let path else {
             throw CoveyError(.unsupported, "\(name) is not installed", remedy: "run: apt-get install \(package)")
         }
-        let files = try (0..<3).map { _ in try MemoryFile() }
-        try writeAll(files[0].descriptor.raw, input)
-        try files[0].rewind()
-        let plan = SpawnPlan(
-            arguments: [path] + arguments, environment: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"],
-            descriptors: [0: files[0].descriptor.raw, 1: files[1].descriptor.raw, 2: files[2].descriptor.raw],
-            rights: .inherited)
-        let process = try plan.start().takeDescriptor()
-        var wait = pollfd(fd: process.raw, events: Int16(POLLIN), revents: 0)
-        guard try check("poll", name, { poll(&wait, 1, HostProgram.limit) }) > 0 else {
-            try process.kill()
-            throw CoveyError(.deadline, "\(name) did not finish within \(HostProgram.limit / 1000) s")
+        do {
+            let output = try ProgramOutput(
+                of: [path] + arguments, input: input, separatingErrors: true, within: .seconds(30), largest: 256 << 20)
+            return Output(text: output.bytes, errors: output.errors, isSuccess: output.isSuccess)
+        } catch where error.isErrno(ETIMEDOUT) {
+            throw CoveyError(.deadline, "\(name) did not finish within 30 s")
         }
-        let ending = try process.reap()
-        return Output(
-            text: try files[1].content(limit: HostProgram.largest),
-            errors: String(decoding: try files[2].content(limit: 65536), as: UTF8.self), isSuccess: ending == .exited(0)
-        )
-    }
-}
-
-/// A file without a name.
-private final class MemoryFile {
-    let descriptor: FileDescriptor
-
-    init() throws(SystemError) {
-        descriptor = FileDescriptor(owning: try check("memfd_create") { covey_memfd_create("covey-network") })
-    }
-
-    func rewind() throws(SystemError) { try check("lseek") { lseek(descriptor.raw, 0, SEEK_SET) } }
-
-    func content(limit: Int) throws(SystemError) -> [UInt8] {
-        try rewind()
-        var bytes: [UInt8] = []
-        while bytes.count < limit, let part = try readSome(descriptor.raw), !part.isEmpty { bytes += part }
-        return bytes
     }
 }

@@ -1,60 +1,75 @@
+internal import CCovey
 internal import CoveyValues
 internal import Glibc
 
-/// What a program of the host says, run to its end on the calling thread, which may block.
+/// The output of a host command, run on the calling thread. That blocks the thread, and the command inherits its
+/// namespaces. Asynchronous code uses swift-subprocess.
 package struct ProgramOutput: Hashable, Sendable {
-    /// Standard output and standard error, as they came.
-    package var text: String
-    /// Whether it ended with 0.
+    /// Standard output, and standard error unless that is kept separately.
+    package var bytes: [UInt8]
+    /// Standard error, if it is kept separately.
+    package var errors: String
+    /// Whether the exit code was 0.
     package var isSuccess: Bool
 
-    /// Runs a program with the caller's rights, in a session of its own, with nothing to read.
+    package var text: String { String(decoding: bytes, as: UTF8.self) }
+
+    /// Runs a command with the caller's privileges, in a new session.
     ///
     /// - Parameters:
-    ///   - arguments: The program, absolute, and its arguments.
-    ///   - limit: When it is killed.
-    ///   - largest: The most bytes that are kept of what it prints.
-    /// - Throws: What starting it answers; `ETIMEDOUT` where it did not end in time.
+    ///   - arguments: The absolute path and the arguments.
+    ///   - limit: When the command is killed.
+    ///   - largest: The most bytes that are kept of each stream.
+    /// - Throws: The error of starting it; `ETIMEDOUT` at the deadline.
     package init(
-        of arguments: [String], within limit: Duration = .seconds(10), largest: Int = 1 << 20
+        of arguments: [String], input: [UInt8] = [], separatingErrors: Bool = false,
+        within limit: Duration = .seconds(10), largest: Int = 1 << 20
     ) throws(SystemError) {
         let name = arguments.first ?? ""
-        var pipe = try makePipe()
-        let reading = pipe.takeFirst()
-        let process = try Self.start(arguments, writing: pipe.takeSecond())
-        let end = ContinuousClock.now + limit
-        var bytes: [UInt8] = []
-        var source = reading.raw
+        let given = FileDescriptor(owning: try check("memfd_create") { covey_memfd_create("covey-input") })
+        try writeAll(given.raw, input)
+        try check("lseek") { lseek(given.raw, 0, SEEK_SET) }
+        var outputPipe = try makePipe()
+        var errorPipe = try makePipe()
+        let output = outputPipe.takeFirst()
+        let outputEnd = outputPipe.takeSecond()
+        let error = errorPipe.takeFirst()
+        let errorEnd = errorPipe.takeSecond()
+        let process = try Self.start(
+            arguments, [0: given.raw, 1: outputEnd.raw, 2: separatingErrors ? errorEnd.raw : outputEnd.raw])
+        let deadline = ContinuousClock.now + limit
+        var streams: [[UInt8]] = [[], []]
+        // The command's exit ends the wait, not end of file: a child of the command may keep the pipes open.
+        var waits = [output.raw, error.raw, process.raw].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
+        var hadExited = false
         while true {
-            // Its end counts too: a child of its own may keep the pipe open. A negative number is passed over.
-            var waits = [
-                pollfd(fd: source, events: Int16(POLLIN), revents: 0),
-                pollfd(fd: process.raw, events: Int16(POLLIN), revents: 0),
-            ]
-            let left = Int32(clamping: max(0, ContinuousClock.now.duration(to: end).wholeMilliseconds))
-            guard try check("poll", name, { poll(&waits, 2, left) }) > 0 else {
+            let left = Int32(clamping: ContinuousClock.now.duration(to: deadline).wholeMilliseconds)
+            guard left > 0, try check("poll", name, { poll(&waits, 3, left) }) > 0 else {
                 try process.kill()
-                throw SystemError("waiting for", name, errno: ETIMEDOUT)
+                throw SystemError("wait", name, errno: ETIMEDOUT)
             }
-            if waits[0].revents != 0 {
-                let part = try readSome(reading.raw) ?? []
-                bytes += part.prefix(max(0, largest - bytes.count))
-                if part.isEmpty { source = -1 }
-            } else if waits[1].revents != 0 {
+            if let index = waits.prefix(2).firstIndex(where: { $0.revents != 0 }) {
+                let part = try readSome(waits[index].fd) ?? []
+                let room = largest - streams[index].count
+                streams[index] += part.prefix(room)
+                if part.isEmpty { waits[index].fd = -1 }
+            } else if hadExited {
                 break
             }
+            // poll looks at the pipes before the process, so they are only known to be drained in the next round.
+            hadExited = waits[2].revents != 0
         }
-        text = String(decoding: bytes, as: UTF8.self)
+        bytes = streams[0]
+        errors = String(decoding: streams[1], as: UTF8.self)
         isSuccess = try process.reap() == .exited(0)
     }
 
-    /// Our end of what it writes is closed with this call, so that its own end shows.
     private static func start(
-        _ arguments: [String], writing output: consuming FileDescriptor
+        _ arguments: [String], _ descriptors: [Int32: Int32]
     ) throws(SystemError) -> ProcessDescriptor {
         let plan = SpawnPlan(
             arguments: arguments, environment: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"],
-            descriptors: [1: output.raw, 2: output.raw], rights: .inherited)
+            descriptors: descriptors, rights: .inherited)
         var tries = 0
         while true {
             do throws(SystemError) { return try plan.start().takeDescriptor() } catch {

@@ -28,6 +28,12 @@ import Testing
         #expect(kill(left, SIGKILL) == 0, "it ran on")
     }
 
+    @Test func `input is passed, and standard error can be kept separately`() throws {
+        let input = [UInt8](repeating: 7, count: 200_000)
+        let output = try ProgramOutput(of: ["/bin/sh", "-c", "cat; echo two >&2"], input: input, separatingErrors: true)
+        #expect(output.bytes == input && output.errors == "two\n")
+    }
+
     @Test func `a program that is not there is told`() {
         #expect { try ProgramOutput(of: ["/nosuch/program"]) } throws: {
             ($0 as? SystemError)?.isErrno(ENOENT) ?? false
