@@ -1,3 +1,4 @@
+internal import CoveySystem
 internal import CoveyModel
 
 /// A message to the kernel about links, addresses and routes. Source: rtnetlink(7), `linux/rtnetlink.h`.
@@ -13,16 +14,6 @@ struct RouteMessage: Equatable {
         case removeRoute = 25
     }
 
-    /// The flags of a message's head.
-    struct Flags: OptionSet {
-        let rawValue: UInt16
-        static let request = Flags(rawValue: 0x1)
-        static let acknowledge = Flags(rawValue: 0x4)
-        static let replace = Flags(rawValue: 0x100)
-        static let create = Flags(rawValue: 0x400)
-        static let dump = Flags(rawValue: 0x300)
-    }
-
     /// The metric of the first interface's default route; the next ones have the numbers after it.
     static let metric: UInt32 = 100
 
@@ -33,91 +24,70 @@ struct RouteMessage: Equatable {
     private static let unicast: UInt8 = 1
 
     let kind: Kind
-    let flags: Flags
-    /// What follows the head.
-    private(set) var body: [UInt8]
+    fileprivate(set) var netlink: NetlinkMessage
 
-    private init(_ kind: Kind, _ flags: Flags, _ body: [UInt8]) {
+    private init(_ kind: Kind, _ flags: NetlinkFlags, _ header: [UInt8]) {
         self.kind = kind
-        self.flags = flags
-        self.body = body
-    }
-
-    /// The whole message.
-    func bytes(sequence: UInt32) -> [UInt8] {
-        NetlinkSocket.message(kind.rawValue, flags: flags.rawValue, sequence: sequence, body)
+        netlink = NetlinkMessage(type: kind.rawValue, flags: flags, header: header)
     }
 
     /// Asks for all links.
-    static let links = RouteMessage(.getLink, [.request, .dump], [UInt8](repeating: 0, count: 16))
+    static let links = RouteMessage(.getLink, [.dump], [UInt8](repeating: 0, count: 16))
 
     /// Asks for all addresses.
-    static let addresses = RouteMessage(.getAddress, [.request, .dump], [UInt8](repeating: 0, count: 8))
+    static let addresses = RouteMessage(.getAddress, [.dump], [UInt8](repeating: 0, count: 8))
 
     /// Switches a link on or off, and gives it a length of packets where one is named.
     static func link(_ index: UInt32, isUp: Bool, mtu: Int? = nil) -> RouteMessage {
         var body: [UInt8] = [0, 0, 0, 0]
-        body.append(native: index)
-        body.append(native: isUp ? up : 0)
-        body.append(native: up)
-        var message = RouteMessage(.setLink, [.request, .acknowledge], body)
-        if let mtu { message.attribute(4, UInt32(clamping: mtu)) }
+        body += index.native
+        body += (isUp ? up : 0).native
+        body += up.native
+        var message = RouteMessage(.setLink, [.acknowledge], body)
+        if let mtu { message.netlink.add(4, UInt32(clamping: mtu)) }
         return message
     }
 
     /// Changes a link's address alone.
     static func address(_ mac: MACAddress, of index: UInt32) -> RouteMessage {
         var body: [UInt8] = [0, 0, 0, 0]
-        body.append(native: index)
-        body.append(native: UInt32(0))
-        body.append(native: UInt32(0))
-        var message = RouteMessage(.setLink, [.request, .acknowledge], body)
-        message.attribute(1, mac.bytes)
+        body += index.native
+        body += UInt32(0).native
+        body += UInt32(0).native
+        var message = RouteMessage(.setLink, [.acknowledge], body)
+        message.netlink.add(1, mac.bytes)
         return message
     }
 
     /// Gives a link an address; one that it has stays. Covey gives each away once, so that nobody need be asked for it.
     static func add(_ address: LinkAddress, to index: UInt32) -> RouteMessage {
-        address.message(.addAddress, [.request, .acknowledge, .replace, .create], index)
+        address.message(.addAddress, [.acknowledge, .replace, .create], index)
     }
 
     /// Takes an address away from a link.
     static func remove(_ address: LinkAddress, from index: UInt32) -> RouteMessage {
-        address.message(.removeAddress, [.request, .acknowledge], index)
+        address.message(.removeAddress, [.acknowledge], index)
     }
 
     /// Sends what no link reaches through a gateway.
     static func addDefault(_ gateway: IPAddress, by index: UInt32, metric: UInt32) -> RouteMessage {
-        defaultRoute(.addRoute, [.request, .acknowledge, .replace, .create], gateway, index, metric)
+        defaultRoute(.addRoute, [.acknowledge, .replace, .create], gateway, index, metric)
     }
 
     /// Ends ``addDefault(_:by:metric:)``.
     static func removeDefault(_ gateway: IPAddress, by index: UInt32, metric: UInt32) -> RouteMessage {
-        defaultRoute(.removeRoute, [.request, .acknowledge], gateway, index, metric)
+        defaultRoute(.removeRoute, [.acknowledge], gateway, index, metric)
     }
 
     private static func defaultRoute(
-        _ kind: Kind, _ flags: Flags, _ gateway: IPAddress, _ index: UInt32, _ metric: UInt32
+        _ kind: Kind, _ flags: NetlinkFlags, _ gateway: IPAddress, _ index: UInt32, _ metric: UInt32
     ) -> RouteMessage {
         var message = RouteMessage(
             kind, flags, [gateway.family, 0, 0, 0, mainTable, setAtBoot, 0, unicast, 0, 0, 0, 0])
-        message.attribute(5, gateway.octets)
-        message.attribute(6, metric)
-        message.attribute(4, index)
+        message.netlink.add(5, gateway.octets)
+        message.netlink.add(6, metric)
+        message.netlink.add(4, index)
         return message
-    }
-
-    fileprivate mutating func attribute(_ type: UInt16, _ value: [UInt8]) {
-        body.append(native: UInt16(4 + value.count))
-        body.append(native: type)
-        body += value
-        while body.count % 4 != 0 { body.append(0) }
-    }
-
-    private mutating func attribute(_ type: UInt16, _ value: UInt32) {
-        var bytes: [UInt8] = []
-        bytes.append(native: value)
-        attribute(type, bytes)
     }
 
     /// An address as a link has it.
@@ -125,21 +95,21 @@ struct RouteMessage: Equatable {
         var address: IPAddress
         var prefix: UInt8
 
-        fileprivate func message(_ kind: Kind, _ flags: Flags, _ index: UInt32) -> RouteMessage {
+        fileprivate func message(_ kind: Kind, _ flags: NetlinkFlags, _ index: UInt32) -> RouteMessage {
             let marks: UInt8 =
                 switch address {
                 case .v4: 0
                 case .v6: RouteMessage.noDuplicateCheck
                 }
             var body: [UInt8] = [address.family, prefix, kind == .addAddress ? marks : 0, 0]
-            body.append(native: index)
+            body += index.native
             var message = RouteMessage(kind, flags, body)
-            message.attribute(2, address.octets)
+            message.netlink.add(2, address.octets)
             if case .v4(let four) = address, kind == .addAddress, prefix < 31 {
                 let hosts = prefix == 0 ? UInt32.max : UInt32.max >> UInt32(prefix)
-                message.attribute(4, IPv4Address(bits: four.bits | hosts).bytes)
+                message.netlink.add(4, IPv4Address(bits: four.bits | hosts).bytes)
             }
-            message.attribute(1, address.octets)
+            message.netlink.add(1, address.octets)
             return message
         }
     }
@@ -160,26 +130,19 @@ struct RouteLink: Equatable {
 
     /// Reads what follows a message's head. Nil where it is cut off.
     init?(_ body: ArraySlice<UInt8>) {
-        guard body.count >= 16 else { return nil }
-        let start = body.startIndex
-        let type = body.native(UInt16.self, at: start + 2)
-        index = body.native(UInt32.self, at: start + 4)
+        guard body.count >= 16, let type = body.integer(at: 2, as: UInt16.self), let index = body.integer(at: 4, as: UInt32.self)
+        else { return nil }
+        self.index = index
         name = ""
         var isSoftware = false
-        var position = start + 16
-        while position + 4 <= body.endIndex {
-            let length = Int(body.native(UInt16.self, at: position))
-            // The two highest bits say how the kernel wrote it.
-            let kind = body.native(UInt16.self, at: position + 2) & 0x3FFF
-            guard length >= 4, length <= body.endIndex - position else { return nil }
-            let value = body[(position + 4)..<(position + length)]
-            switch kind {
+        for attribute in NetlinkAttribute.list(body.dropFirst(16)) {
+            let value = attribute.value
+            switch attribute.type {
             case 1 where value.count == 6: mac = MACAddress(bits: value.reduce(0) { $0 << 8 | UInt64($1) })
-            case 3: name = String(decoding: value.prefix { $0 != 0 }, as: UTF8.self)
+            case 3: name = attribute.text
             case 18: isSoftware = true
             case _: break
             }
-            position += (length + 3) / 4 * 4
         }
         isDevice = type == RouteLink.ethernet && !isSoftware
     }
@@ -208,19 +171,5 @@ extension IPAddress {
         case .v4(let four): four.bytes
         case .v6(let six): six.bytes
         }
-    }
-}
-
-extension [UInt8] {
-    /// Adds a number in the machine's order, as the kernel wants it.
-    mutating func append(native value: some FixedWidthInteger) {
-        Swift.withUnsafeBytes(of: value) { append(contentsOf: $0) }
-    }
-}
-
-extension ArraySlice<UInt8> {
-    /// The number at a position that is there.
-    func native<T: FixedWidthInteger>(_ type: T.Type, at position: Int) -> T {
-        self[position..<(position + MemoryLayout<T>.size)].withUnsafeBytes { $0.loadUnaligned(as: T.self) }
     }
 }

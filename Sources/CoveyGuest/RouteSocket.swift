@@ -3,28 +3,21 @@ internal import CoveySystem
 
 /// Speaks to the kernel about links, addresses and routes of the network namespace that it was opened in.
 final class RouteSocket {
-    private let socket: NetlinkSocket
+    private var socket: NetlinkSocket
 
-    /// Opens it.
-    init() throws(SystemError) { socket = try NetlinkSocket(.route) }
+    init() throws(SystemError) { socket = try NetlinkSocket() }
 
-    /// Has something done. Errors: the kernel's, about `subject`.
+    /// Applies a change. Errors: the kernel's, about `subject`.
     func perform(_ message: RouteMessage, _ subject: String) throws(SystemError) {
-        try socket.perform("rtnetlink \(message.kind)", subject) { message.bytes(sequence: $0) }
+        try socket.perform(message.netlink, "\(message.kind) \(subject)")
     }
 
-    /// All links.
     func links() throws(SystemError) -> [RouteLink] {
-        try socket.list("rtnetlink", "links", of: RouteMessage.Kind.setLink.rawValue) {
-            RouteMessage.links.bytes(sequence: $0)
-        }.compactMap { RouteLink($0) }
+        try socket.dump(RouteMessage.links.netlink, "links") { RouteLink($0.body) }
     }
 
-    /// All addresses of this machine.
     func addresses() throws(SystemError) -> [RouteAddress] {
-        try socket.list("rtnetlink", "addresses", of: RouteMessage.Kind.addAddress.rawValue) {
-            RouteMessage.addresses.bytes(sequence: $0)
-        }.compactMap { RouteAddress($0) }
+        try socket.dump(RouteMessage.addresses.netlink, "addresses") { RouteAddress($0.body) }
     }
 }
 
@@ -37,23 +30,12 @@ struct RouteAddress: Equatable {
 
     /// Reads what follows a message's head. Nil where it is cut off or names none.
     init?(_ body: ArraySlice<UInt8>) {
-        guard body.count >= 8 else { return nil }
-        index = body.native(UInt32.self, at: body.startIndex + 4)
-        octets = []
-        var isOwn = false
-        var position = body.startIndex + 8
-        while position + 4 <= body.endIndex {
-            let length = Int(body.native(UInt16.self, at: position))
-            guard length >= 4, length <= body.endIndex - position else { return nil }
-            let value = Array(body[(position + 4)..<(position + length)])
-            // Of a link between two the first is the other one's, and the second this machine's.
-            switch body.native(UInt16.self, at: position + 2) {
-            case 1 where !isOwn: octets = value
-            case 2: (octets, isOwn) = (value, true)
-            case _: break
-            }
-            position += (length + 3) / 4 * 4
-        }
+        guard let index = body.integer(at: 4, as: UInt32.self) else { return nil }
+        self.index = index
+        let attributes = NetlinkAttribute.list(body.dropFirst(8))
+        // On a point-to-point link IFA_ADDRESS (1) is the peer's, and IFA_LOCAL (2) is ours.
+        let address = attributes.first { $0.type == 2 } ?? attributes.first { $0.type == 1 }
+        octets = Array(address?.value ?? [])
         guard octets.count == 4 || octets.count == 16 else { return nil }
     }
 

@@ -48,15 +48,12 @@ enum StaleConnections {
         // To ask for them loads two modules, for which each copy of a machine without any would stand still.
         guard ["tcp", "tcp6"].contains(where: { hasOpen("/proc/thread-self/net/\($0)") }) else { return }
         let addresses = Set(try RouteSocket().addresses().map(\.octets))
-        let socket = try NetlinkSocket(.sockets)
+        var socket = try NetlinkSocket(.socketDiagnostics)
         for version in versions {
-            for connection in try connections(version, socket) where connection.isStale(addresses) {
+            for connection in try connections(version) where connection.isStale(addresses) {
                 do throws(SystemError) {
-                    try socket.perform("sock_diag destroy", "a connection") {
-                        NetlinkSocket.message(
-                            destroy, flags: 0x5, sequence: $0,
-                            request(connection.family, states: .max, connection.identity))
-                    }
+                    let header = request(connection.family, states: .max, connection.identity)
+                    try socket.perform(NetlinkMessage(type: destroy, flags: .acknowledge, header: header), "SOCK_DESTROY")
                 } catch {
                     // It has ended meanwhile.
                     if ![ENOENT, ESTALE].contains(error.errno) { throw error }
@@ -79,13 +76,11 @@ enum StaleConnections {
         }
     }
 
-    private static func connections(_ version: Int32, _ socket: NetlinkSocket) throws(SystemError) -> [Connection] {
+    private static func connections(_ version: Int32) throws(SystemError) -> [Connection] {
         func all() throws(SystemError) -> [Connection] {
-            try socket.list("sock_diag", "connections", of: byFamily) {
-                NetlinkSocket.message(
-                    byFamily, flags: 0x301, sequence: $0,
-                    request(UInt8(version), states: open, [UInt8](repeating: 0, count: 48)))
-            }.compactMap { Connection($0) }
+            var socket = try NetlinkSocket(.socketDiagnostics)
+            let header = request(UInt8(version), states: open, [UInt8](repeating: 0, count: 48))
+            return try socket.dump(NetlinkMessage(type: byFamily, flags: .dump, header: header), "connections") { Connection($0.body) }
         }
         do throws(SystemError) { return try all() } catch {
             // The kernel loads both by itself where the machine has a modprobe that finds them.
@@ -100,7 +95,7 @@ enum StaleConnections {
 
     private static func request(_ family: UInt8, states: UInt32, _ identity: [UInt8]) -> [UInt8] {
         var body: [UInt8] = [family, UInt8(IPPROTO_TCP), 0, 0]
-        body.append(native: states)
+        body += states.native
         return body + identity
     }
 }

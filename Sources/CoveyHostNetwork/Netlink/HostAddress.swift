@@ -1,3 +1,4 @@
+internal import CoveySystem
 internal import CoveyModel
 
 /// An address of a link. Source: rtnetlink(7).

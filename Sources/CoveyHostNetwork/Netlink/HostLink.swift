@@ -1,3 +1,4 @@
+internal import CoveySystem
 internal import CoveyModel
 
 /// A link of the host as the kernel describes it. Source: rtnetlink(7), `include/uapi/linux/if_link.h`.

@@ -1,21 +1,25 @@
 internal import CCovey
-internal import CoveySystem
 internal import Glibc
 
-/// The kernel's route netlink, in the network namespace of the thread that opened it. All calls block, at most 5 s each.
-struct NetlinkSocket: ~Copyable {
+/// A netlink socket in the network namespace of the thread that opened it. All calls block, at most 5 s each.
+package struct NetlinkSocket: ~Copyable {
     private let descriptor: FileDescriptor
     private var sequence: UInt32 = 0
-    private static let largest = 1 << 18
+    private static let largest = 1 << 16
     private static let attempts = 20
 
-    /// Opens it. Errors: what socket(2) answers.
-    init() throws(SystemError) {
-        descriptor = FileDescriptor(owning: try check("socket", "netlink") { covey_open_netlink(0) })
+    /// The kernel subsystem at the other end.
+    package enum Family: Int32 {
+        case route = 0
+        case socketDiagnostics = 4
+    }
+
+    package init(_ family: Family = .route) throws(SystemError) {
+        descriptor = FileDescriptor(owning: try check("socket", "netlink") { covey_open_netlink(family.rawValue) })
     }
 
     /// Sends a request and awaits its acknowledgement. Errors: the kernel's errno.
-    mutating func perform(_ message: NetlinkMessage, _ subject: @autoclosure () -> String) throws(SystemError) {
+    package mutating func perform(_ message: NetlinkMessage, _ subject: @autoclosure () -> String) throws(SystemError) {
         let number = try send(message, subject())
         while true {
             for answer in try receive(subject()) where answer.sequence == number {
@@ -27,7 +31,7 @@ struct NetlinkSocket: ~Copyable {
     }
 
     /// All that a dump answers, taken again where a change came between. Errors: the kernel's errno.
-    mutating func dump<T>(
+    package mutating func dump<T>(
         _ message: NetlinkMessage, _ subject: String, _ read: (NetlinkAnswer) -> T?
     ) throws(SystemError) -> [T] {
         for _ in 0..<NetlinkSocket.attempts {
@@ -67,17 +71,4 @@ struct NetlinkSocket: ~Copyable {
         }
         return NetlinkAnswer.list(bytes)
     }
-}
-
-extension NetlinkSocket {
-    /// All links.
-    mutating func links() throws(SystemError) -> [HostLink] { try dump(.allLinks(), "links") { HostLink($0) } }
-
-    /// All addresses.
-    mutating func addresses() throws(SystemError) -> [HostAddress] {
-        try dump(.allAddresses(), "addresses") { HostAddress($0) }
-    }
-
-    /// All routes to hosts.
-    mutating func routes() throws(SystemError) -> [HostRoute] { try dump(.allRoutes(), "routes") { HostRoute($0) } }
 }
