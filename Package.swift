@@ -78,12 +78,13 @@ let contracts: [Target] = [
 ]
 
 let adapters: [Target] = [
+    module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
     module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", "CoveySystem", grdb]),
     module(
         "CoveyEtcdStore",
         [
             "CoveyStore", "CoveyVMM", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf, nioCore,
-            nioHTTP2, nioHPACK, crypto, x509, asn1,
+            nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI",
         ]),
     module("CoveyQEMU", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyFirecracker", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
