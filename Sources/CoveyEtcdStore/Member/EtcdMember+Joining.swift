@@ -52,7 +52,6 @@ extension EtcdMember {
                 try await change { $0.phase = .adding }
                 try reach("join.intended")
                 let added = try await voter.addLearner(peer: record.peer)
-                try reach("join.added")
                 try await adopt(added.id, try await voter.members(), voter)
             case .adopt(let id): try await adopt(id, members, voter)
             case .run, .vote, .gone: break
@@ -79,6 +78,7 @@ extension EtcdMember {
     private func adopt(
         _ id: UInt64, _ members: [EtcdAdministration.Member], _ voter: EtcdAdministration
     ) async throws {
+        try reach("join.added")
         let cluster = try await voter.status().clusterID
         try await change { record in
             record.id = id
@@ -98,8 +98,8 @@ extension EtcdMember {
         if there == nil || there?.end != nil {
             if let end = there?.end { try await recover(from: end, &life) }
             try await spawn()
-            try reach("join.started")
         }
+        try reach("join.started")
         let own = EtcdAdministration(record.near, tls: folder.tls, patience: .seconds(3))
         defer { own.close() }
         var applied: UInt64?
