@@ -10,10 +10,11 @@ struct LongDockerTests {
         try await host.succeed("image", "register", "docker", root, "--init", "none", limit: long)
         try await host.succeed(
             "run", "-d", "--name", "engine", "-m", "1G", "--tmpfs", "/run:exec", "--volume", "docker:/var/lib/docker",
-            "docker", "dockerd")
+            "docker", "sh", "-c", "containerd & until [ -S /run/containerd/containerd.sock ]; do sleep 1; done; exec dockerd")
         let script = """
-            until docker info >/dev/null 2>&1; do sleep 2; done
+            until [ -S /run/docker.sock ]; do sleep 2; done
             tar -c -C / --one-file-system --exclude='usr/*bin/docker*' --exclude='usr/bin/containerd*' \
+                --exclude=usr/bin/ctr --exclude=usr/bin/runc --exclude=gconv --exclude=perl-base \
                 --exclude=usr/share --exclude=usr/lib/modules bin etc lib lib64 usr tmp | docker import - probe
             """
         try await host.succeed("exec", "engine", "sh", "-ec", script, limit: long)
