@@ -7,6 +7,7 @@ let common: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("MemberImportVisibility"),
     .treatAllWarnings(as: .error),
+    .unsafeFlags(["-no-emit-module-separately-wmo"], .when(configuration: .release)),
     .treatWarning("DeprecatedDeclaration", as: .warning),
 ]
 
@@ -42,8 +43,12 @@ let x509 = Target.Dependency.product(name: "X509", package: "swift-certificates"
 let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 
+// The guest agent runs under emulation in the tests, so scripts/build does not turn optimisation off for these.
+let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestProtocol", "CoveyGuest"]
+let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
+
 func module(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
-    .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: common)
+    .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: common + (guestModules.contains(name) ? optimised : []))
 }
 
 func tests(
