@@ -140,7 +140,7 @@ extension MachineRequest {
         shares = message.shares.map { SharedFolder($0) }
         let networks = try message.networks.converted { item throws(CoveyError) in try NetworkAttachment(item) }
         guard networks.isEmpty || !message.noNetwork else {
-            throw CoveyError(.invalid, "no_network is set, and there are networks", remedy: "leave one of them out")
+            throw CoveyError(.invalid, "no_network cannot be combined with networks", remedy: "omit one of them")
         }
         self.networks = networks.isEmpty && !message.noNetwork ? nil : networks
         ports = try message.ports.ports("ports")

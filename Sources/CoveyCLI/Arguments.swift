@@ -122,9 +122,9 @@ struct FileArgument: ExpressibleByArgument, Hashable, Sendable {
             if error.isErrno(EFBIG) {
                 throw CoveyError(
                     .exhausted, "\(source) is larger than \(MachineFile.mostBytes)",
-                    remedy: "bring it by covey cp, a volume or an image")
+                    remedy: "use covey cp, a volume or an image for large files")
             }
-            if error.isErrno(ENOENT) { throw CoveyError(.notFound, "there is no file \(source)") }
+            if error.isErrno(ENOENT) { throw CoveyError(.notFound, "file \(source) does not exist") }
             throw error.coveyError
         }
     }

@@ -17,8 +17,8 @@ struct CloudSeed: Sendable {
         let data = try FileArgument(userData, to: "\(Self.folder)/user-data", mode: 0o600).read()
         guard let content = data.content, Self.isKnown(content) else {
             throw CoveyError(
-                .invalid, "\(userData) is nothing that cloud-init reads",
-                remedy: "begin it with #cloud-config, #!, #include or another of its first lines")
+                .invalid, "\(userData) is not valid cloud-init user data",
+                remedy: "start the file with #cloud-config, #!, #include or another cloud-init header")
         }
         // The first boot of an instance is what cloud-init acts on: each machine is one of its own.
         var lines = ["instance-id: covey-\(UInt64.random(in: .min ... .max))"]

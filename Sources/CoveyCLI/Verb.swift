@@ -6,22 +6,22 @@ internal import Glibc
 
 /// What every verb takes.
 struct GlobalOptions: ParsableArguments, Sendable {
-    @Option(name: .shortAndLong, help: "How results are printed: table, json, yaml or name.")
+    @Option(name: .shortAndLong, help: "Output format.")
     var output: OutputFormat = .table
 
     @Flag(name: .shortAndLong, help: "Print names only.")
     var quiet = false
 
-    @Option(help: "The daemon, such as unix:/run/covey/covey.sock (COVEY_HOST).")
+    @Option(help: "Daemon address, such as unix:/run/covey/covey.sock (COVEY_HOST).")
     var host: String?
 
-    @Option(help: "The tenant (COVEY_TENANT).")
+    @Option(help: "Tenant to act in (COVEY_TENANT).")
     var tenant: String?
 
-    @Flag(name: .customLong("no-color"), help: "Print no colours (NO_COLOR).")
+    @Flag(name: .customLong("no-color"), help: "Disable coloured output (NO_COLOR).")
     var noColor = false
 
-    @Flag(name: .shortAndLong, help: "Say more on standard error.")
+    @Flag(name: .shortAndLong, help: "Print more detail on standard error.")
     var verbose = false
 
     /// How results are printed.

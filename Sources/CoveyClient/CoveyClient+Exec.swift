@@ -250,7 +250,7 @@ struct Relay: Sendable {
             try await output(piece)
             if case .exited(let exit) = piece { return exit }
         }
-        guard !endless else { throw CoveyError(.unavailable, "the daemon ended the call before the program ended") }
+        guard !endless else { throw CoveyError(.unavailable, "the daemon closed the stream before the process exited") }
         return nil
     }
 }

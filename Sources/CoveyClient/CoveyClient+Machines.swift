@@ -82,7 +82,7 @@ extension CoveyClient {
                 return nil
             }
         }
-        guard let result else { throw CoveyError(.unavailable, "the daemon ended the watch") }
+        guard let result else { throw CoveyError(.unavailable, "the daemon closed the watch") }
         return result
     }
 

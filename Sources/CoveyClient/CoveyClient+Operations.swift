@@ -53,7 +53,7 @@ extension CoveyClient {
             }
         }
         guard let last, last.status.state.isFinal else {
-            throw CoveyError(.unavailable, "the daemon ended the watch of operation \(id)")
+            throw CoveyError(.unavailable, "the daemon closed the watch of operation \(id)")
         }
         return last
     }

@@ -162,7 +162,8 @@ extension CoveyClient {
             }
         }
         throw CoveyError(
-            .unavailable, "the daemon went away and did not come back within \(CoveyClient.patience.text)",
-            remedy: "the program goes on: covey attach \(name)/\(exec)", cause: lost)
+            .unavailable,
+            "lost the connection to the daemon and could not reconnect within \(CoveyClient.patience.text)",
+            remedy: "the process keeps running; reattach with: covey attach \(name)/\(exec)", cause: lost)
     }
 }

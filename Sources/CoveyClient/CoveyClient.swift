@@ -58,7 +58,7 @@ package struct CoveyClient: Sendable {
                     config.backoff.initial = .milliseconds(50)
                     config.backoff.max = .seconds(1)
                 })
-        } catch { throw CoveyError(.internalError, "no connection could be made to \(endpoint)", cause: error) }
+        } catch { throw CoveyError(.internalError, "cannot connect to \(endpoint)", cause: error) }
         let client = GRPCClient(transport: transport)
         // Its end is not waited for: a program that has its answer ends, and the goodbye takes as long as the call.
         let connections = Task { try await client.runConnections() }
@@ -105,14 +105,14 @@ package struct CoveyClient: Sendable {
             if error.isErrno(EAGAIN) { return nil }
             if error.isErrno(EACCES) || error.isErrno(EPERM) {
                 return CoveyError(
-                    .unavailable, "you may not use the covey daemon at \(endpoint)",
-                    remedy: "ask to be put into the socket's group (setting socket.group) and log in anew, or use sudo",
+                    .unavailable, "permission denied for the covey daemon at \(endpoint)",
+                    remedy: "join the socket's group (setting socket.group) and log in again, or use sudo",
                     retryable: false)
             }
             if error.isErrno(ENOENT) || error.isErrno(ECONNREFUSED) || error.isErrno(ENOTDIR) {
                 return CoveyError(
                     .unavailable, "the covey daemon is not running at \(endpoint)",
-                    remedy: "start it (covey daemon, or ./quickstart), or name another with --host or COVEY_HOST")
+                    remedy: "start it (covey daemon, or ./quickstart), or select another with --host or COVEY_HOST")
             }
             return CoveyError(.unavailable, "the covey daemon cannot be reached at \(endpoint)", cause: error)
         }
@@ -157,7 +157,9 @@ package struct CoveyClient: Sendable {
             } catch let lost as CoveyError where lost.code == .unavailable && lost.resource?.kind == "daemon" {
                 guard outage.record() < CoveyClient.patience else {
                     throw CoveyError(
-                        .unavailable, "the daemon went away and did not come back within \(CoveyClient.patience.text)",
+                        .unavailable,
+                        "lost the connection to the daemon and could not reconnect within "
+                            + "\(CoveyClient.patience.text)",
                         remedy: "start it again; it resumes the requests that it had accepted (covey operation ls)",
                         cause: lost)
                 }

@@ -18,8 +18,8 @@ package struct DaemonEndpoint: Hashable, Sendable, CustomStringConvertible {
         if path.hasPrefix("//") { path.removeFirst(2) }
         guard path.hasPrefix("/"), path.utf8.count <= 107 else {
             throw CoveyError(
-                .invalid, "\"\(text)\" is no address of a daemon",
-                remedy: "write it as unix:/path/to/covey.sock, of at most 107 bytes")
+                .invalid, "\"\(text)\" is not a valid daemon address",
+                remedy: "use unix:/path/to/covey.sock, with a path of at most 107 bytes")
         }
         socket = path
     }

@@ -23,7 +23,8 @@ struct ConfigurationFile: Sendable {
             guard error.isErrno(ENOENT) else { throw error.coveyError }
             guard !required else {
                 throw CoveyError(
-                    .notFound, "the configuration file \(path) does not exist", remedy: "give --config another one")
+                    .notFound, "the configuration file \(path) does not exist",
+                    remedy: "specify an existing file with --config")
             }
             return ConfigurationFile(path: path, values: [:])
         }
@@ -38,7 +39,7 @@ struct ConfigurationFile: Sendable {
             root = try Yams.compose(yaml: text)
         } catch {
             throw CoveyError(
-                .invalid, "\(path) is no YAML: \(error)", remedy: "see what may stand there: covey config show")
+                .invalid, "\(path) is not valid YAML: \(error)", remedy: "list the settings with covey config show")
         }
         var values: [SettingKey: Value] = [:]
         if let root { try walk(root, [], path, &values) }
@@ -50,16 +51,16 @@ struct ConfigurationFile: Sendable {
     ) throws {
         if node.isNull { return }
         guard let mapping = node.mapping else {
-            throw refusal(path, node, "\(parents.joined(separator: ".")) is no map of settings")
+            throw refusal(path, node, "\(parents.joined(separator: ".")) must be a map of settings")
         }
         for (keyNode, value) in mapping {
-            guard let name = keyNode.string else { throw refusal(path, keyNode, "a key is no text") }
+            guard let name = keyNode.string else { throw refusal(path, keyNode, "a key must be a string") }
             if parents.isEmpty, name.hasPrefix("x-") { continue }
             let full = parents + [name]
             let joined = full.joined(separator: ".")
             if let key = SettingKey(rawValue: joined) {
                 guard let text = text(of: value, for: key) else {
-                    throw refusal(path, value, "\(joined) is no single value")
+                    throw refusal(path, value, "\(joined) must be a single value")
                 }
                 guard values[key] == nil else { throw refusal(path, keyNode, "\(joined) is given twice") }
                 values[key] = Value(text: text, line: keyNode.mark?.line ?? 0)

@@ -65,7 +65,7 @@ package struct ResolvedConfiguration: Sendable {
     private static func absolute(_ root: String?) throws -> String? {
         guard var root else { return nil }
         guard root.hasPrefix("/"), !root.split(separator: "/").contains("..") else {
-            throw CoveyError(.invalid, "the root folder \(root) is not absolute", remedy: "write it from / on")
+            throw CoveyError(.invalid, "the root directory \(root) is not absolute", remedy: "use an absolute path")
         }
         while root.count > 1 && root.hasSuffix("/") { root.removeLast() }
         return root
@@ -138,7 +138,7 @@ private struct SettingReader {
     func path(_ key: SettingKey) throws -> String? {
         let (value, source) = try raw(key)
         guard !value.isEmpty else { return nil }
-        guard value.hasPrefix("/") else { throw refusal(key, value, source, "is no absolute path") }
+        guard value.hasPrefix("/") else { throw refusal(key, value, source, "is not an absolute path") }
         return value
     }
 
@@ -153,7 +153,7 @@ private struct SettingReader {
             }
         }
         for name in found.map(\.name) where found.filter({ $0.name == name }).count > 1 {
-            throw refusal(.catalogSources, value, source, "names \(name) twice")
+            throw refusal(.catalogSources, value, source, "lists \(name) twice")
         }
         return found
     }
@@ -161,7 +161,7 @@ private struct SettingReader {
     func number(_ key: SettingKey, _ range: ClosedRange<Int>) throws -> Int {
         let (value, source) = try raw(key)
         guard let number = Int(value), range.contains(number) else {
-            throw refusal(key, value, source, "is no number from \(range.lowerBound) to \(range.upperBound)")
+            throw refusal(key, value, source, "is not a number from \(range.lowerBound) to \(range.upperBound)")
         }
         return number
     }
@@ -169,7 +169,7 @@ private struct SettingReader {
     func size(_ key: SettingKey, _ range: ClosedRange<ByteCount>) throws -> ByteCount {
         let (value, source) = try raw(key)
         guard let size = ByteCount(value), range.contains(size) else {
-            var error = refusal(key, value, source, "is no size from \(range.lowerBound) to \(range.upperBound)")
+            var error = refusal(key, value, source, "is not a size from \(range.lowerBound) to \(range.upperBound)")
             if let bytes = Int64(value), let hint = ByteCount(bytes).missingUnitHint { error.remedy = hint }
             throw error
         }
@@ -180,7 +180,7 @@ private struct SettingReader {
         let (value, source) = try raw(key)
         guard let word = Word(ignoringCase: value) else {
             throw refusal(
-                key, value, source, "is none of \(Word.allCases.map(\.rawValue).joined(separator: ", "))")
+                key, value, source, "is not one of \(Word.allCases.map(\.rawValue).joined(separator: ", "))")
         }
         return word
     }
@@ -189,7 +189,7 @@ private struct SettingReader {
     func addresses(_ key: SettingKey) throws -> [IPAddress] {
         let (value, source) = try raw(key)
         return try list(value).map { text in
-            guard let address = IPAddress(text) else { throw refusal(key, text, source, "is no IP address") }
+            guard let address = IPAddress(text) else { throw refusal(key, text, source, "is not an IP address") }
             return address
         }
     }
@@ -212,7 +212,7 @@ private struct SettingReader {
         return Set(
             try list(value).map { host in
                 guard isRegistry(host) else {
-                    throw refusal(.registryPlainHTTP, host, source, "is no host of a registry")
+                    throw refusal(.registryPlainHTTP, host, source, "is not a valid registry host")
                 }
                 return host
             })
@@ -237,7 +237,7 @@ private struct SettingReader {
         let (value, source) = try raw(.store)
         if value.lowercased() == "sqlite" { return nil }
         if value.lowercased() == "etcd" { return "etcd" }
-        guard value.hasPrefix("etcd://") else { throw refusal(.store, value, source, "is neither") }
+        guard value.hasPrefix("etcd://") else { throw refusal(.store, value, source, "is not a valid store") }
         return value
     }
 
@@ -246,7 +246,7 @@ private struct SettingReader {
         let (value, source) = try raw(.nodeName)
         if value.isEmpty { return nil }
         do throws(CoveyError) { try Names.checkLabel(value, kind: "node") } catch {
-            throw refusal(.nodeName, value, source, "is no name of a node")
+            throw refusal(.nodeName, value, source, "is not a valid node name")
         }
         return value
     }
@@ -256,7 +256,7 @@ private struct SettingReader {
         guard let endpoint = try endpoint(.etcdListen) else { return nil }
         let (value, source) = try raw(.etcdListen)
         guard !["0.0.0.0", "::"].contains("\(endpoint.address)"), endpoint.port < .max else {
-            throw refusal(.etcdListen, value, source, "is no address that others can be told")
+            throw refusal(.etcdListen, value, source, "is not an address that other hosts can connect to")
         }
         return endpoint
     }

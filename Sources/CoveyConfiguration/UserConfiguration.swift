@@ -51,7 +51,7 @@ package struct UserConfiguration: Hashable, Sendable {
         self.init()
         let root: Yams.Node?
         do { root = try Yams.compose(yaml: text) } catch {
-            throw CoveyError(.invalid, "\(path) is no YAML: \(error)")
+            throw CoveyError(.invalid, "\(path) is not valid YAML: \(error)")
         }
         guard let root, root.scalar?.string != "" else { return }
         for (key, value) in try UserConfiguration.entries(root, path, "the file") {
@@ -61,12 +61,12 @@ package struct UserConfiguration: Hashable, Sendable {
                 case "image" where value.isNull, "credentials" where value.isNull: break
                 case "image":
                     guard let image = value.scalar?.string, !image.isEmpty else {
-                        throw UserConfiguration.refusal(value, path, "workspace.image is no name")
+                        throw UserConfiguration.refusal(value, path, "workspace.image must be an image name")
                     }
                     workspaceImage = image
                 case "credentials":
                     guard let list = value.sequence else {
-                        throw UserConfiguration.refusal(value, path, "workspace.credentials is no list")
+                        throw UserConfiguration.refusal(value, path, "workspace.credentials must be a list")
                     }
                     workspaceCredentials = try list.map { try UserConfiguration.credential($0, path) }
                 case _: throw UserConfiguration.unknown(key, path)
@@ -79,19 +79,21 @@ package struct UserConfiguration: Hashable, Sendable {
         if let name = node.scalar?.string, !name.isEmpty { return .named(name) }
         var (from, to, mode): (String?, String?, UInt32) = (nil, nil, 0o600)
         for (key, value) in try entries(node, path, "a credential") {
-            guard let text = value.scalar?.string else { throw refusal(value, path, "a credential's value is no text") }
+            guard let text = value.scalar?.string else {
+                throw refusal(value, path, "a credential's value must be a string")
+            }
             switch key.string {
             case "from": from = text
             case "to": to = text
             case "mode":
                 guard let octal = UInt32(text, radix: 8), octal <= 0o777 else {
-                    throw refusal(value, path, "\(text) is no mode, such as 0600")
+                    throw refusal(value, path, "\(text) is not a file mode such as 0600")
                 }
                 mode = octal
             case _: throw unknown(key, path)
             }
         }
-        guard let from, let to else { throw refusal(node, path, "a credential has no from: or no to:") }
+        guard let from, let to else { throw refusal(node, path, "a credential needs both from: and to:") }
         return .file(from: from, to: to, mode: mode)
     }
 
@@ -99,7 +101,7 @@ package struct UserConfiguration: Hashable, Sendable {
         _ node: Yams.Node, _ path: String, _ what: String
     ) throws -> [(key: Yams.Node, value: Yams.Node)] {
         if node.isNull { return [] }
-        guard let mapping = node.mapping else { throw refusal(node, path, "\(what) is no map of settings") }
+        guard let mapping = node.mapping else { throw refusal(node, path, "\(what) must be a map of settings") }
         return mapping.map { (key: $0.key, value: $0.value) }
     }
 
@@ -111,6 +113,7 @@ package struct UserConfiguration: Hashable, Sendable {
         let line = node.mark.map { ":\($0.line)" } ?? ""
         return CoveyError(
             .invalid, "\(path)\(line): \(why)",
-            remedy: "known are workspace.image and workspace.credentials: a list of names, or of from:, to: and mode:")
+            remedy:
+                "the keys are workspace.image and workspace.credentials (a list of names, or of from:, to: and mode:)")
     }
 }

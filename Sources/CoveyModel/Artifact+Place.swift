@@ -20,9 +20,9 @@ extension CoveyError {
     /// Only another node has an image or a kernel, and nobody else can make the same.
     package static func elsewhere(_ kind: String, _ name: String, node: String) -> CoveyError {
         CoveyError(
-            .conflict, "\(kind) \(name) lies on node \(node) alone",
-            remedy: "make the machine there (through the daemon of node \(node)), or make one of your own here, "
-                + "under another --name", resource: ResourceReference(kind, name))
+            .conflict, "\(kind) \(name) exists only on node \(node)",
+            remedy: "create the VM through the daemon of node \(node), or create a local \(kind) with another --name",
+            resource: ResourceReference(kind, name))
     }
 }
 

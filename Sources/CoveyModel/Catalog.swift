@@ -44,7 +44,8 @@ package struct CatalogSource: Hashable, Sendable {
     /// Reads a setting. Errors: ``ErrorCode/invalid``.
     package init(_ text: String) throws(CoveyError) {
         let refusal = CoveyError(
-            .invalid, "\"\(text)\" is no catalog", remedy: "write NAME=https://HOST/FOLDER#KEY or NAME=/FOLDER#KEY")
+            .invalid, "\"\(text)\" is not a valid catalog source",
+            remedy: "write NAME=https://HOST/PATH#KEY or NAME=/PATH#KEY")
         guard let sign = text.firstIndex(of: "=") else { throw refusal }
         let rest = text[text.index(after: sign)...]
         let parts = rest.split(separator: "#", maxSplits: 1, omittingEmptySubsequences: false).map { String($0) }
@@ -66,7 +67,7 @@ package struct CatalogSource: Hashable, Sendable {
             })
         else {
             throw CoveyError(
-                .invalid, "catalog \(name) has a key that is none",
+                .invalid, "catalog \(name) has an invalid key",
                 remedy: "a key is a raw Ed25519 public key in base64: 44 characters")
         }
     }
@@ -132,11 +133,11 @@ extension [CatalogEntry] {
         if let foreign = named.first {
             throw CoveyError(
                 .unsupported,
-                "\(reference) is for \(foreign.architecture.rawValue), and this node is \(architecture.rawValue)",
+                "\(reference) is for \(foreign.architecture.rawValue), but this node is \(architecture.rawValue)",
                 resource: ResourceReference("catalog entry", reference.description))
         }
         let verb = kinds.contains(.kernel) ? "kernel" : "image"
         throw CoveyError.notFound(
-            "catalog entry", reference.description, remedy: "see what there is: covey \(verb) catalog")
+            "catalog entry", reference.description, remedy: "list the entries: covey \(verb) catalog")
     }
 }

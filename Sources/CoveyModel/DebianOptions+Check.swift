@@ -16,7 +16,8 @@ extension DebianOptions {
                 && package.allSatisfy { $0.isASCII && ($0.isLowercase || $0.isNumber || "+-.".contains($0)) }
             guard valid else {
                 throw CoveyError(
-                    .invalid, "\"\(package)\" is no Debian package", remedy: "use a name such as openssh-server")
+                    .invalid, "\"\(package)\" is not a valid Debian package name",
+                    remedy: "use a name such as openssh-server")
             }
         }
         if let mirror {
@@ -25,7 +26,8 @@ extension DebianOptions {
                 && mirror.utf8.allSatisfy { (33...126).contains($0) && $0 != 91 && $0 != 93 }
             guard valid else {
                 throw CoveyError(
-                    .invalid, "\"\(mirror)\" is no mirror", remedy: "use one such as https://deb.debian.org/debian")
+                    .invalid, "\"\(mirror)\" is not a valid mirror URL",
+                    remedy: "use a URL such as https://deb.debian.org/debian")
             }
         }
         for key in sshKeys {
@@ -35,8 +37,8 @@ extension DebianOptions {
                 && ["ssh-", "ecdsa-", "sk-"].contains { words[0].hasPrefix($0) }
             guard valid else {
                 throw CoveyError(
-                    .invalid, "an ssh key is not a line of a .pub file",
-                    remedy: "give a file such as ~/.ssh/id_ed25519.pub")
+                    .invalid, "an SSH key is not in the format of a .pub file",
+                    remedy: "specify a file such as ~/.ssh/id_ed25519.pub")
             }
         }
     }

@@ -21,16 +21,17 @@ extension Finding {
         var findings = status.drivers.map { Finding($0) }
         for facts in status.disks {
             let reason = facts.reason.map { ": \($0)" } ?? ""
-            let seen = facts.available ? (facts.chosen ? "available, chosen" : "available") : "not available"
+            let seen = facts.available ? (facts.chosen ? "available, selected" : "available") : "not available"
             findings.append(
                 Finding(
-                    "disk.\(facts.strategy.rawValue)", .pass, "disks by \(facts.strategy.rawValue): \(seen)\(reason)"))
+                    "disk.\(facts.strategy.rawValue)", .pass,
+                    "disk strategy \(facts.strategy.rawValue): \(seen)\(reason)"))
         }
         if !status.disks.isEmpty, !status.disks.contains(where: \.available) {
             findings.append(
                 Finding(
-                    "disk.any", .failure, "there is no way to make root disks here",
-                    remedy: "free space, or put the daemon's folders on another file system"))
+                    "disk.any", .failure, "no root disk strategy works on this host",
+                    remedy: "free up space, or move the daemon's directories to another file system"))
         }
         for condition in status.conditions {
             let name = "node.\(condition.type)"
@@ -45,20 +46,20 @@ extension Finding {
     /// Whether command line and daemon are of one version.
     package static func daemonVersion(_ daemon: String, commandLine: String) -> Finding {
         daemon == commandLine
-            ? Finding("version.daemon", .pass, "covey and its daemon are \(daemon)")
+            ? Finding("version.daemon", .pass, "the client and the daemon are version \(daemon)")
             : Finding(
-                "version.daemon", .warning, "this is covey \(commandLine), the daemon is \(daemon)",
-                remedy: "restart the daemon with this version: systemctl restart covey; machines go on")
+                "version.daemon", .warning, "the client is version \(commandLine), but the daemon is \(daemon)",
+                remedy: "restart the daemon with this version (VMs keep running): systemctl restart covey")
     }
 
     /// Whether guard and daemon are of one version.
     package static func guardVersion(_ version: String, process: Int32, commandLine: String) -> Finding {
         version == commandLine
-            ? Finding("version.guard", .pass, "covey-guard \(version) is process \(process)")
+            ? Finding("version.guard", .pass, "covey-guard \(version) is running as process \(process)")
             : Finding(
                 "version.guard", .warning,
-                "covey-guard \(version) runs as process \(process), this is covey \(commandLine)",
-                remedy: "replace it, machines go on: kill -HUP \(process)")
+                "covey-guard \(version) is running as process \(process), but the client is version \(commandLine)",
+                remedy: "upgrade it in place (VMs keep running): kill -HUP \(process)")
     }
 
     /// Whether the agents of machines that run are of the daemon's version.
@@ -68,14 +69,14 @@ extension Finding {
         guard !others.isEmpty else {
             return Finding(
                 "version.agents", .pass,
-                running.isEmpty ? "no machine runs here" : "the agents of machines that run are \(daemon)")
+                running.isEmpty ? "no VMs are running on this node" : "all running guest agents are version \(daemon)")
         }
         let named = others.prefix(5).map { "\($0.metadata.name) \($0.status.agentVersion ?? "-")" }
         return Finding(
             "version.agents", .warning,
-            "\(others.count) of the machines that run have an agent of another version than the daemon's \(daemon): "
+            "the guest agent of \(others.count) running VM(s) differs from daemon version \(daemon): "
                 + named.joined(separator: ", ") + (others.count > named.count ? ", …" : ""),
-            remedy: "covey vm restart, when it suits: a machine gets the agent that is there when it starts")
+            remedy: "a VM gets the current agent when it starts; run covey vm restart when convenient")
     }
 
     /// What stands in the way of images and kernels.
@@ -85,22 +86,23 @@ extension Finding {
             findings.append(
                 Finding(
                     "image.\(image.metadata.name)", .warning,
-                    "image \(image.metadata.name) could not be made: \(image.status.lastError?.description ?? "-")",
+                    "image \(image.metadata.name) could not be created: \(image.status.lastError?.description ?? "-")",
                     remedy: image.status.lastError?.remedy ?? "covey image rm \(image.metadata.name)"))
         }
         for kernel in kernels where kernel.status.state == .failed {
             findings.append(
                 Finding(
                     "kernel.\(kernel.metadata.name)", .warning,
-                    "kernel \(kernel.metadata.name) could not be made: \(kernel.status.lastError?.description ?? "-")",
+                    "kernel \(kernel.metadata.name) could not be created: "
+                        + "\(kernel.status.lastError?.description ?? "-")",
                     remedy: kernel.status.lastError?.remedy ?? "covey kernel rm \(kernel.metadata.name)"))
         }
         let ready = kernels.filter { $0.status.state == .ready }
         findings.append(
             ready.contains { $0.spec.isDefault }
-                ? Finding("kernel.default", .pass, "there is a kernel for machines that name none")
+                ? Finding("kernel.default", .pass, "a default kernel is available")
                 : Finding(
-                    "kernel.default", .warning, "there is no kernel for machines that name none",
+                    "kernel.default", .warning, "there is no default kernel",
                     remedy: "covey kernel import debian"))
         return findings
     }
@@ -108,9 +110,9 @@ extension Finding {
     /// Whether something lies in quarantine.
     package static func leaks(_ count: Int) -> Finding {
         count == 0
-            ? Finding("node.leaks", .pass, "nothing was left behind")
+            ? Finding("node.leaks", .pass, "no leaked resources")
             : Finding(
-                "node.leaks", .warning, "\(count) things that no record accounts for are left alone",
+                "node.leaks", .warning, "\(count) leaked resource(s) found",
                 remedy: "covey doctor --leaks")
     }
 }

@@ -86,7 +86,7 @@ package struct Repair: Hashable, Codable, Sendable {
     package var done: String {
         switch kind {
         case .loadModule: "loaded the kernel module \(subject)"
-        case .setMode: "gave \(subject) the mode \(value ?? "-")"
+        case .setMode: "set the mode of \(subject) to \(value ?? "-")"
         case .allowVMTraffic: "added iptables rules for VM traffic and DNS (covey system uninstall removes them)"
         case .setKernelSetting: "set \(subject) to \(value ?? "-")"
         }

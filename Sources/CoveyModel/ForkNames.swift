@@ -15,8 +15,8 @@ package struct ForkNames: Hashable, Sendable {
         let count = count ?? 1
         guard (1...ForkRequest.mostCopies).contains(count) else {
             throw CoveyError(
-                .invalid, "a fork makes 1 to \(ForkRequest.mostCopies) copies, and not \(count)",
-                remedy: "ask for fewer, and again for more")
+                .invalid, "a fork creates 1 to \(ForkRequest.mostCopies) copies, not \(count)",
+                remedy: "fork several times with a lower count")
         }
         if let wished { try Names.checkLabel(wished, kind: "vm") }
         self.count = count
@@ -40,7 +40,7 @@ package struct ForkNames: Hashable, Sendable {
             for name in names { try check(name) }
             if let other = names.first(where: { taken.contains($0) }) {
                 throw CoveyError(
-                    .conflict, "vm \(other) exists already",
+                    .conflict, "vm \(other) already exists",
                     remedy: "choose another name, or remove it with `covey vm rm \(other)`",
                     resource: ResourceReference("vm", other))
             }
@@ -61,7 +61,7 @@ package struct ForkNames: Hashable, Sendable {
     private func check(_ name: String) throws(CoveyError) {
         guard name.utf8.count > 63 else { return }
         throw CoveyError(
-            .invalid, "vm name \"\(name)\" has \(name.utf8.count) characters, and a DNS label at most 63",
+            .invalid, "vm name \"\(name)\" has \(name.utf8.count) characters; a DNS label allows at most 63",
             remedy: "choose a shorter one with --name", resource: ResourceReference("vm", name))
     }
 }

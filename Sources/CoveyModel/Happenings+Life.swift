@@ -2,11 +2,11 @@ extension MachineStatus {
     /// What happened to a machine that runs: pauses, health, and what the daemon is about to do with it.
     func livingHappenings(since old: MachineStatus) -> [Happening] {
         var found: [Happening] = []
-        if phase == .paused && old.phase == .running { found.append(Happening(.paused, "its CPUs stand still")) }
-        if phase == .running && old.phase == .paused { found.append(Happening(.resumed, "its CPUs go on")) }
+        if phase == .paused && old.phase == .running { found.append(Happening(.paused, "its vCPUs are paused")) }
+        if phase == .running && old.phase == .paused { found.append(Happening(.resumed, "its vCPUs were resumed")) }
         if let health = news("Healthy", since: old) {
             switch health.state {
-            case .yes: found.append(Happening(.healthy, "it is well"))
+            case .yes: found.append(Happening(.healthy, "it is healthy"))
             case .no: found.append(Happening(.unhealthy, health.message))
             case .unknown: break
             }

@@ -4,14 +4,14 @@ extension MachineStatus {
     package func happenings(since old: MachineStatus) -> [Happening] {
         var found: [Happening] = []
         if old.phase == .pending && (phase == .scheduled || phase == .preparing) {
-            found.append(Happening(.scheduled, "it runs on node \(node.map { "\($0)" } ?? "unknown")"))
+            found.append(Happening(.scheduled, "scheduled on node \(node.map { "\($0)" } ?? "unknown")"))
         }
         if restarts > old.restarts {
-            let end = old.lastEnd?.sentence ?? "it ended"
+            let end = old.lastEnd?.sentence ?? "it stopped"
             found.append(Happening(.restarting, "restart \(restarts) after \(end)"))
         }
         if phase == .running && old.phase == .starting {
-            found.append(Happening(.started, "run \(runGeneration) began on \(driver?.rawValue ?? "its driver")"))
+            found.append(Happening(.started, "run \(runGeneration) started on \(driver?.rawValue ?? "its driver")"))
         }
         if isReady && !old.isReady { found.append(Happening(.ready, "it is ready")) }
         found += livingHappenings(since: old)
@@ -29,7 +29,7 @@ extension MachineStatus {
     package var lastEndSentence: String? { lastEnd.map { sentence(of: $0) } }
 
     private func sentence(of end: RunEnd) -> String {
-        end == .programExited ? "its program ended with code \(exitCode ?? 0)" : end.sentence
+        end == .programExited ? "its command exited with code \(exitCode ?? 0)" : end.sentence
     }
 
     private var isReady: Bool { conditions.contains { $0.type == "Ready" && $0.state == .yes } }
@@ -47,15 +47,15 @@ extension MachineStatus {
 extension RunEnd {
     fileprivate var sentence: String {
         switch self {
-        case .programExited: "its program ended"
-        case .stopped: "it was asked to stop"
+        case .programExited: "its command exited"
+        case .stopped: "it was stopped on request"
         case .poweredOff: "the guest powered off"
         case .rebooted: "the guest rebooted"
         case .crashed: "the guest crashed"
-        case .vmmDied: "its VMM ended"
-        case .startFailed: "its start failed"
-        case .unhealthy: "it was not well"
-        case .hostDown: "its host went down"
+        case .vmmDied: "its VMM exited"
+        case .startFailed: "it failed to start"
+        case .unhealthy: "it was unhealthy"
+        case .hostDown: "its host shut down"
         case .suspended: "it was suspended"
         }
     }
@@ -66,8 +66,8 @@ extension ImageStatus {
     package func happenings(since old: ImageStatus) -> [Happening] {
         guard state != old.state else { return [] }
         return switch state {
-        case .ready: [Happening(.imageReady, "it is there" + (size.map { ", \($0.rounded)" } ?? ""))]
-        case .failed: [Happening(.imageFailed, lastError?.message ?? "it could not be made")]
+        case .ready: [Happening(.imageReady, "it is ready" + (size.map { ", \($0.rounded)" } ?? ""))]
+        case .failed: [Happening(.imageFailed, lastError?.message ?? "it could not be created")]
         case .pending, .building, .deleting: []
         }
     }
@@ -79,7 +79,7 @@ extension OperationStatus {
         guard state == .failed, old.state != .failed else { return [] }
         return [
             Happening(
-                .operationFailed, "\(kind.rawValue) failed: \(error?.message ?? "nobody said why")",
+                .operationFailed, "\(kind.rawValue) failed: \(error?.message ?? "no reason reported")",
                 detail: kind.rawValue)
         ]
     }
@@ -97,7 +97,7 @@ extension [Condition] {
         }
         for condition in old where !contains(where: { $0.type == condition.type }) {
             found.append(
-                Happening(.conditionChanged, "\(condition.type) is not said any more", detail: condition.type))
+                Happening(.conditionChanged, "condition \(condition.type) was cleared", detail: condition.type))
         }
         return found
     }

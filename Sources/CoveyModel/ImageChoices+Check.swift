@@ -8,18 +8,19 @@ extension ImageChoices {
         let plain = words + [workingDirectory, user, initPath].compactMap(\.self)
         guard words.count <= ImageChoices.mostWords,
             plain.allSatisfy({ $0.utf8.count <= ImageChoices.longestWord && !$0.utf8.contains(0) })
-        else { throw CoveyError(.invalid, "the image's programs have too many or too long words") }
+        else { throw CoveyError(.invalid, "the image's command has too many or too long arguments") }
         guard entrypoint?.first != "", entrypoint != nil || command?.first != "" else {
-            throw CoveyError(.invalid, "the image's program has no name", remedy: "name it with --entrypoint or --cmd")
+            throw CoveyError(.invalid, "the image's command is empty", remedy: "set it with --entrypoint or --cmd")
         }
         for name in environment.keys where name.isEmpty || name.utf8.contains(61) {
-            throw CoveyError(.invalid, "\"\(name)\" is no name of a variable", remedy: "write NAME=VALUE")
+            throw CoveyError(.invalid, "\"\(name)\" is not a valid variable name", remedy: "write NAME=VALUE")
         }
         if let workingDirectory, !workingDirectory.hasPrefix("/") {
-            throw CoveyError(.invalid, "the folder \(workingDirectory) is not absolute", remedy: "write it from / on")
+            throw CoveyError(
+                .invalid, "the directory \(workingDirectory) is not absolute", remedy: "use an absolute path")
         }
         if let initPath, initPath != "none", !initPath.hasPrefix("/") {
-            throw CoveyError(.invalid, "the init \(initPath) is not absolute", remedy: "write it from / on, or none")
+            throw CoveyError(.invalid, "the init \(initPath) is not absolute", remedy: "use an absolute path, or none")
         }
     }
 }

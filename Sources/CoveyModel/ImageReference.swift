@@ -19,8 +19,8 @@ package struct ImageReference: Hashable, Sendable, CustomStringConvertible {
     package init(_ text: String) throws(CoveyError) {
         func refusal(_ why: String) -> CoveyError {
             CoveyError(
-                .invalid, "\"\(text.shortened)\" is no image reference: \(why)",
-                remedy: "write it as docker does: debian, debian:bookworm, registry.example.com/team/app:1.2",
+                .invalid, "\"\(text.shortened)\" is not a valid image reference: \(why)",
+                remedy: "use Docker's syntax: debian, debian:bookworm, registry.example.com/team/app:1.2",
                 resource: ResourceReference("image", text.shortened))
         }
         guard text.utf8.count <= 600 else { throw refusal("it is longer than 600 bytes") }
@@ -28,7 +28,7 @@ package struct ImageReference: Hashable, Sendable, CustomStringConvertible {
         var digest: ContentDigest?
         if let at = rest.firstIndex(of: "@") {
             guard let value = ContentDigest(String(rest[rest.index(after: at)...])) else {
-                throw refusal("what follows @ is no digest such as sha256: and 64 hexadecimal digits")
+                throw refusal("@ must be followed by a digest, such as sha256: and 64 hexadecimal digits")
             }
             digest = value
             rest = rest[..<at]
@@ -37,13 +37,13 @@ package struct ImageReference: Hashable, Sendable, CustomStringConvertible {
         let nameEnd = rest.lastIndex(of: "/") ?? rest.startIndex
         if let colon = rest[nameEnd...].lastIndex(of: ":") {
             let value = rest[rest.index(after: colon)...]
-            guard value.isTag else { throw refusal("its tag is not 1 to 128 of letters, digits and _.-") }
+            guard value.isTag else { throw refusal("the tag must be 1 to 128 letters, digits or _.-") }
             tag = String(value)
             rest = rest[..<colon]
         }
         guard !rest.isEmpty else { throw refusal("it has no name") }
         guard !(rest.utf8.count == 64 && rest.utf8.allSatisfy(\.isHexDigit)) else {
-            throw refusal("64 hexadecimal digits name an id and no repository")
+            throw refusal("64 hexadecimal digits are an id, not a repository name")
         }
         var registry = ImageReference.standardRegistry
         var path = rest
@@ -52,15 +52,15 @@ package struct ImageReference: Hashable, Sendable, CustomStringConvertible {
             if first.utf8.contains(where: { $0 == 46 || $0 == 58 }) || first == "localhost"
                 || first.utf8.contains(where: \.isCapital)
             {
-                guard first.isRegistry else { throw refusal("\(first.text) is no host of a registry") }
+                guard first.isRegistry else { throw refusal("\(first.text) is not a valid registry host") }
                 registry = String(first)
                 path = rest[rest.index(after: slash)...]
             }
         }
         if registry == "index.docker.io" { registry = ImageReference.standardRegistry }
-        guard !path.utf8.contains(where: \.isCapital) else { throw refusal("a repository's name is in lower case") }
+        guard !path.utf8.contains(where: \.isCapital) else { throw refusal("the repository name must be lower case") }
         guard path.split(separator: "/", omittingEmptySubsequences: false).allSatisfy(\.isPathComponent) else {
-            throw refusal("a part of its path is not of a-z and 0-9, with single . _ or - between them")
+            throw refusal("path components must consist of a-z and 0-9, separated by a single . _ or -")
         }
         var repository = String(path)
         if registry == ImageReference.standardRegistry, !path.utf8.contains(47) {
@@ -141,7 +141,7 @@ package struct ContentDigest: Hashable, Sendable, CustomStringConvertible, Codab
         let text = try decoder.singleValueContainer().decode(String.self)
         guard let value = ContentDigest(text) else {
             throw CoveyError(
-                .unsupported, "\"\(text.shortened)\" is no SHA-256 digest",
+                .unsupported, "\"\(text.shortened)\" is not a valid SHA-256 digest",
                 remedy: "use an image that is published with SHA-256 digests")
         }
         self = value

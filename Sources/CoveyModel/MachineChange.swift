@@ -77,8 +77,8 @@ package struct MachineChange: Hashable, Sendable {
         guard let protected else { return }
         guard !protected || !machine.spec.removeWhenStopped else {
             throw CoveyError(
-                .conflict, "vm \(name) was made with --rm, and is deleted when it stops",
-                remedy: "make a machine without --rm", resource: ResourceReference("vm", name))
+                .conflict, "vm \(name) was created with --rm and is deleted when it stops",
+                remedy: "create a VM without --rm", resource: ResourceReference("vm", name))
         }
         machine.spec.protected = protected
     }
@@ -89,8 +89,8 @@ package struct MachineChange: Hashable, Sendable {
         if let present = machine.spec.disk ?? image, disk < present {
             throw CoveyError(
                 .invalid,
-                "the disk of vm \(machine.metadata.name) has \(present), and cannot shrink to \(disk)",
-                remedy: "disks grow only: use --disk \(present) or more, or make a new machine",
+                "the disk of vm \(machine.metadata.name) is \(present) and cannot shrink to \(disk)",
+                remedy: "disks can only grow: use --disk \(present) or more, or create a new VM",
                 resource: ResourceReference("vm", machine.metadata.name))
         }
         if machine.spec.disk == nil, disk == image { return }
@@ -112,7 +112,7 @@ package struct MachineChange: Hashable, Sendable {
                 throw CoveyError(
                     .notFound, "port \(port) is not published",
                     remedy: spec.ports.isEmpty
-                        ? "the machine publishes none"
+                        ? "the VM has no published ports"
                         : "it publishes \(spec.ports.map(\.description).joined(separator: ", "))",
                     resource: ResourceReference("port", port.description))
             }
@@ -124,7 +124,7 @@ package struct MachineChange: Hashable, Sendable {
         if let networks { spec.networks = networks }
         guard spec.networks.isEmpty, !spec.ports.isEmpty else { return }
         throw CoveyError(
-            .invalid, "ports lead to a machine's network, and it has none", remedy: "give it a network, or publish none"
+            .invalid, "a VM without a network cannot publish ports", remedy: "attach a network, or unpublish the ports"
         )
     }
 

@@ -117,13 +117,13 @@ package struct MachineChangePlan: Hashable, Sendable {
     ///   - ability: What its driver has to be able to.
     private func moment(has: Bool?, _ ability: LiveChange?, _ why: String) -> (ChangeMoment, String?) {
         if status.phase.holdsNothing { return (.now, nil) }
-        if has == true { return (.now, "the machine runs with it") }
+        if has == true { return (.now, "the running VM already has this value") }
         guard let ability, live.contains(ability) else { return (.nextStart, why) }
         switch status.phase {
         case .running, .starting, .preparing, .scheduled: return (.now, nil)
-        case .paused: return (.nextStart, "the machine is paused; when it is resumed, at once")
+        case .paused: return (.nextStart, "the VM is paused; applies when it is resumed")
         case .pending, .stopping, .stopped, .failed, .deleting, .unknown:
-            return (.nextStart, "the machine is \(status.phase.rawValue)")
+            return (.nextStart, "the VM is \(status.phase.rawValue)")
         }
     }
 
@@ -131,12 +131,14 @@ package struct MachineChangePlan: Hashable, Sendable {
         let (shape, wanted) = (status.shape, MachineShape(new))
         add(
             "cpus", "\(old.cpus)", "\(new.cpus)",
-            moment(has: shape.map { $0.cpus == wanted.cpus }, nil, "CPUs are given to a machine at its start"))
+            moment(has: shape.map { $0.cpus == wanted.cpus }, nil, "CPUs cannot be changed while the VM is running"))
         add(
             "memory", old.memory.description, new.memory.description,
-            moment(has: shape.map { $0.memory == wanted.memory }, nil, "memory is given to a machine at its start"))
+            moment(
+                has: shape.map { $0.memory == wanted.memory }, nil, "memory cannot be changed while the VM is running"))
         var growth = moment(
-            has: shape.map { $0.disk == wanted.disk }, .disk, "its driver or its kind of disk grows none in use")
+            has: shape.map { $0.disk == wanted.disk }, .disk,
+            "the driver or disk strategy does not support online resizing")
         if old.disk == nil, let disk = new.disk, disk < .defaultRootDisk, growth.1 == nil {
             growth.1 = "a disk that already has the default \(ByteCount.defaultRootDisk) keeps that size"
         }
@@ -146,7 +148,7 @@ package struct MachineChangePlan: Hashable, Sendable {
             "diskLimit", old.diskLimit?.text("iops"), new.diskLimit?.text("iops"),
             moment(
                 has: shape.map { $0.diskLimit == wanted.diskLimit }, .diskLimit,
-                "its driver limits disks at a start"))
+                "the driver sets disk limits only at start"))
     }
 
     private mutating func addVolumes(_ old: [VolumeMount], _ new: [VolumeMount]) {
@@ -157,15 +159,15 @@ package struct MachineChangePlan: Hashable, Sendable {
         var free = status.shape?.freeSlots.count ?? 0
         for mount in new where !old.contains(where: { $0.volumeID == mount.volumeID }) {
             let has = mount.volumeID.map { status.volumes.contains($0) && !status.phase.holdsNothing }
-            var moment = moment(has: has, .volumes, "its driver plugs no disks into a machine that runs")
+            var moment = moment(has: has, .volumes, "the driver does not support disk hot-plug")
             if moment == (.now, nil), !status.phase.holdsNothing {
                 if status.phase != .running {
-                    moment = (.nextStart, "the machine is \(status.phase.rawValue)")
+                    moment = (.nextStart, "the VM is \(status.phase.rawValue)")
                 } else if let slots = status.shape?.slots {
-                    if free == 0 { moment = (.nextStart, "its \(slots.count) places for disks are taken") }
+                    if free == 0 { moment = (.nextStart, "all \(slots.count) hot-plug slots are in use") }
                     free -= 1
                 } else {
-                    moment = (.nextStart, "it was started without places to plug disks into")
+                    moment = (.nextStart, "the VM was started without hot-plug slots")
                 }
             }
             add("volumes.\(mount.volume)", nil, mount.place, moment)
@@ -178,7 +180,7 @@ package struct MachineChangePlan: Hashable, Sendable {
         if live.contains(.volumes), status.canUnplug(id) { return (.now, nil) }
         let why =
             status.slot(of: id) == nil
-            ? "this disk cannot be unplugged while it runs" : "disks are unplugged from a running machine only"
+            ? "this disk cannot be hot-unplugged" : "disks can only be unplugged from a running VM"
         return (.refused, "it may be using volume \(mount.volume), and \(why)")
     }
 
@@ -189,7 +191,7 @@ package struct MachineChangePlan: Hashable, Sendable {
                 FieldChange(
                     field: "networks", from: old.networks.text, to: new.networks.text,
                     applies: isFixed ? .refused : .now,
-                    reason: isFixed ? "its networks can be changed while it is stopped only" : nil))
+                    reason: isFixed ? "networks can only be changed while the VM is stopped" : nil))
         }
         add("ports", old.ports.text, new.ports.text)
         add("egress", old.egress?.description, new.egress?.description)
@@ -198,7 +200,7 @@ package struct MachineChangePlan: Hashable, Sendable {
 
     private mutating func addEnvironment(_ old: [String: String], _ new: [String: String]) {
         let has = status.shape.map { $0.environment == MachineShape.digest(new) }
-        let moment = moment(has: has, nil, "programs get their environment at the machine's start")
+        let moment = moment(has: has, nil, "the environment is set when the VM starts")
         for name in Set(old.keys).union(new.keys).sorted() where old[name] != new[name] {
             fields.append(
                 FieldChange(

@@ -49,17 +49,17 @@ package struct MachineClone: Hashable, Sendable {
         var left: [String] = []
         if !spec.ports.isEmpty {
             let ports = spec.ports.map(\.description).joined(separator: ", ")
-            left.append("the host's \(ports) \(spec.ports.count == 1 ? "leads" : "lead") to vm \(name)")
+            left.append("published \(spec.ports.count == 1 ? "port" : "ports") \(ports) of vm \(name)")
         }
         spec.ports = []
         for mount in spec.volumes where !mount.readOnly {
-            left.append("vm \(name) may write to volume \(mount.volume), and only one machine may")
+            left.append("volume \(mount.volume), which vm \(name) mounts read-write")
         }
         spec.volumes.removeAll { !$0.readOnly || $0.leaving }
-        for folder in spec.shares { left.append("\(folder.hostPath) is shared with vm \(name) by who made that") }
+        for folder in spec.shares { left.append("shared directory \(folder.hostPath) of vm \(name)") }
         spec.shares = []
-        if source.spec.expiresAt != nil { left.append("the time to live of vm \(name) is its own") }
-        if spec.scratch != nil { left.append("the scratch disk begins empty") }
+        if source.spec.expiresAt != nil { left.append("the time to live of vm \(name)") }
+        if spec.scratch != nil { left.append("the contents of the scratch disk") }
         self.spec = spec
         self.left = left
     }
@@ -73,18 +73,18 @@ package struct MachineClone: Hashable, Sendable {
         }
         guard source.spec.source == nil || source.status.copiedFrom != nil else {
             throw CoveyError(
-                .conflict, "the disk of vm \(name) is still being copied", remedy: "wait until it is made",
+                .conflict, "the disk of vm \(name) is still being copied", remedy: "wait until the copy has finished",
                 resource: resource)
         }
         let phase = source.status.phase
         guard phase.holdsNothing, phase != .pending || source.spec.wanted == .stopped else {
             throw CoveyError(
-                .conflict, "vm \(name) is \(phase.rawValue), and its disk can be copied while it is stopped only",
+                .conflict, "vm \(name) is \(phase.rawValue); its disk can only be copied while it is stopped",
                 remedy: "stop it first: covey vm stop \(name)", resource: resource)
         }
         guard source.pendingFork?.isSnapshot != true else {
             throw CoveyError(
-                .conflict, "a snapshot is being taken of vm \(name)", remedy: "try it again when that is done",
+                .conflict, "a snapshot of vm \(name) is in progress", remedy: "try again when it has finished",
                 resource: resource, retryable: true)
         }
         try source.checkDiskIsWhole()

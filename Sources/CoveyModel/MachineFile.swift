@@ -35,7 +35,9 @@ package struct MachineFile: Hashable, Sendable {
     /// Whether a machine can get these. Errors: ``ErrorCode/invalid``, ``ErrorCode/exhausted``.
     package static func check(_ files: [MachineFile]) throws(CoveyError) {
         guard files.count <= most else {
-            throw CoveyError(.exhausted, "\(files.count) files are too many", remedy: "give at most \(most), or use cp")
+            throw CoveyError(
+                .exhausted, "too many files (\(files.count))", remedy: "use at most \(most), or copy them with covey cp"
+            )
         }
         var paths: Set<String> = []
         var total: Int64 = 0
@@ -46,21 +48,21 @@ package struct MachineFile: Hashable, Sendable {
                 && !file.path.utf8.contains(0) && !parts.contains("..") && !parts.contains(".")
             guard isPath else {
                 throw CoveyError(
-                    .invalid, "\(file.path) is no path of a file in a machine",
-                    remedy: "write it from /, without . and ..")
+                    .invalid, "\(file.path) is not a valid file path in a VM",
+                    remedy: "use an absolute path without . and ..")
             }
             guard paths.insert(file.path).inserted else {
-                throw CoveyError(.invalid, "the file \(file.path) is given twice", remedy: "give it once")
+                throw CoveyError(.invalid, "the file \(file.path) is given twice", remedy: "specify it once")
             }
             guard file.mode <= 0o777 else {
-                throw CoveyError(.invalid, "the mode of \(file.path) is none", remedy: "use 000 to 777")
+                throw CoveyError(.invalid, "the mode of \(file.path) is not valid", remedy: "use 000 to 777")
             }
             total += Int64(file.content?.count ?? 0)
         }
         guard total <= mostBytes.bytes else {
             throw CoveyError(
-                .exhausted, "the files are larger than \(mostBytes) together",
-                remedy: "bring large ones by covey cp, a volume or an image")
+                .exhausted, "the files are larger than \(mostBytes) in total",
+                remedy: "use covey cp, a volume or an image for large files")
         }
     }
 }
@@ -73,13 +75,13 @@ extension MachineFile: Codable {
         path = try container.decode(String.self, forKey: .path)
         let digits = try container.decode(String.self, forKey: .mode)
         guard let bits = UInt32(digits, radix: 8) else {
-            throw DecodingError.dataCorruptedError(forKey: .mode, in: container, debugDescription: "no mode")
+            throw DecodingError.dataCorruptedError(forKey: .mode, in: container, debugDescription: "invalid mode")
         }
         mode = bits
         size = try container.decode(Int.self, forKey: .size)
         guard let text = try container.decodeIfPresent(String.self, forKey: .content) else { return }
         guard let bytes = Base64.decode(text) else {
-            throw DecodingError.dataCorruptedError(forKey: .content, in: container, debugDescription: "no base64")
+            throw DecodingError.dataCorruptedError(forKey: .content, in: container, debugDescription: "invalid base64")
         }
         content = bytes
     }

@@ -96,19 +96,19 @@ extension VirtualMachine {
         }
         guard pendingFork == nil else {
             throw CoveyError(
-                .conflict, "vm \(name) is being forked already", remedy: "try it again when that is done",
+                .conflict, "vm \(name) is already being forked", remedy: "try again when it has finished",
                 resource: resource, retryable: true)
         }
         guard spec.wanted == .running, status.phase == .running || status.phase.isBeginning else {
-            let start = finishedJobRemedy ?? "covey vm start \(name) starts it"
+            let start = finishedJobRemedy ?? "covey vm start \(name)"
             let remedy =
                 status.phase == .paused
                 ? "covey vm resume \(name)"
                 : status.phase.holdsNothing
-                    ? "covey vm clone copies a machine that stands still; \(start)"
-                    : "wait until it runs: covey vm wait \(name) --for running"
+                    ? "copy a stopped VM with covey vm clone, or run \(start) first"
+                    : "wait until it is running: covey vm wait \(name) --for running"
             throw CoveyError(
-                .conflict, "vm \(name) is \(status.phase.rawValue), and only a machine that runs can be forked",
+                .conflict, "vm \(name) is \(status.phase.rawValue); only a running VM can be forked",
                 remedy: remedy, resource: resource)
         }
         try checkForkable(drivers: drivers)
@@ -121,23 +121,24 @@ extension VirtualMachine {
         if let driver = status.driver, !drivers.contains(driver) {
             let able = drivers.map(\.rawValue).joined(separator: ", ")
             throw CoveyError(
-                .unsupported, "machines of the driver \(driver.rawValue) cannot be forked",
-                remedy: able.isEmpty ? nil : "make it with --driver \(able)", resource: resource)
+                .unsupported, "the \(driver.rawValue) driver does not support forks",
+                remedy: able.isEmpty ? nil : "create the VM with --driver \(able)", resource: resource)
         }
         if let share = spec.shares.first {
             throw CoveyError(
-                .unsupported, "vm \(name) sees \(share.hostPath) of the host, and a server of files has one client",
-                remedy: "make it without --share; covey cp and covey workspace bring files in", resource: resource)
+                .unsupported, "vm \(name) has the shared directory \(share.hostPath), which its copies cannot use",
+                remedy: "create the VM without --share, and copy files in with covey cp or covey workspace",
+                resource: resource)
         }
         if let mount = spec.volumes.first(where: { !$0.readOnly && !$0.leaving }) {
             throw CoveyError(
-                .unsupported, "vm \(name) writes to volume \(mount.volume), and only one machine may",
+                .unsupported, "vm \(name) writes to volume \(mount.volume), which can have only one writer",
                 remedy: "covey volume detach \(mount.volume) \(name), or attach it with :ro", resource: resource)
         }
         guard spec.scratch == nil else {
             throw CoveyError(
                 .unsupported, "vm \(name) has a scratch disk, which its copies cannot share",
-                remedy: "make it without --scratch", resource: resource)
+                remedy: "create the VM without --scratch", resource: resource)
         }
     }
 }

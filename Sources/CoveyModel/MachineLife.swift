@@ -22,7 +22,7 @@ extension HealthCheck: CustomStringConvertible {
         let timeout = Duration.milliseconds(probe.timeoutMilliseconds).text
         let start =
             probe.startPeriodMilliseconds > 0
-            ? ", at first not for \(Duration.milliseconds(probe.startPeriodMilliseconds).text)" : ""
+            ? ", start period \(Duration.milliseconds(probe.startPeriodMilliseconds).text)" : ""
         return "\(probe.action) every \(period) for \(timeout)\(start), \(probe.failures) failures, "
             + "\(probe.successes) successes, \(action.rawValue)"
     }
@@ -49,7 +49,7 @@ package enum HostShutdownAction: String, Codable, Sendable, CaseIterable {
     package init(text: String) throws(CoveyError) {
         guard let value = HostShutdownAction(rawValue: text) else {
             throw CoveyError(
-                .invalid, "\"\(text)\" is nothing that happens at a host's shutdown",
+                .invalid, "\"\(text)\" is not a valid host shutdown action",
                 remedy: "use stop, suspend or stay-down")
         }
         self = value
@@ -85,7 +85,7 @@ package enum MachineLife {
     private static func check(_ time: Duration, _ option: String) throws(CoveyError) {
         guard (1000...longest).contains(time.wholeMilliseconds) else {
             throw CoveyError(
-                .invalid, "\(option) \(time.text) cannot be had", remedy: "use 1s to 366d, such as 2h, or none")
+                .invalid, "\(option) \(time.text) is out of range", remedy: "use 1s to 366d, such as 2h, or none")
         }
     }
 }

@@ -127,14 +127,14 @@ package struct HealthChange: Hashable, Sendable {
     package func applied(to old: HealthCheck?) throws(CoveyError) -> HealthCheck? {
         if isRemoved {
             guard self == HealthChange.removal else {
-                throw CoveyError(.invalid, "a check of health is taken away and changed at once")
+                throw CoveyError(.invalid, "a health check cannot be removed and changed at the same time")
             }
             return nil
         }
         guard var check = old ?? action.map({ HealthCheck(HealthCheck.probe($0)) }) else {
             throw CoveyError(
-                .invalid, "there is no check of health whose numbers could be set",
-                remedy: "say what is asked: --health exec:COMMAND, tcp:PORT or http:PORT/PATH")
+                .invalid, "the VM has no health check to configure",
+                remedy: "add one: --health exec:COMMAND, tcp:PORT or http:PORT/PATH")
         }
         check.probe.action = action ?? check.probe.action
         check.probe.periodMilliseconds = period?.wholeMilliseconds ?? check.probe.periodMilliseconds

@@ -42,7 +42,7 @@ package struct MachineLifecycle: Hashable, Sendable {
     /// Goes to a phase. Errors: ``ErrorCode/internalError`` for a transition that is not allowed.
     package mutating func move(to next: MachinePhase) throws(CoveyError) {
         guard next == phase || MachineLifecycle.successors(of: phase).contains(next) else {
-            throw CoveyError(.internalError, "a machine that is \(phase.rawValue) cannot become \(next.rawValue)")
+            throw CoveyError(.internalError, "a VM that is \(phase.rawValue) cannot become \(next.rawValue)")
         }
         phase = next
     }
@@ -124,7 +124,7 @@ extension MachinePhase {
     package func wayToRun(_ machine: String) -> String {
         switch self {
         case .paused: "resume it: covey vm resume \(machine)"
-        case .failed: "see why: covey vm inspect \(machine)"
+        case .failed: "for details: covey vm inspect \(machine)"
         case .pending, .scheduled, .preparing, .starting, .running, .stopping, .stopped, .deleting, .unknown:
             "start it: covey vm start \(machine)"
         }

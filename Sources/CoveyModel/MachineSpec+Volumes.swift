@@ -16,19 +16,19 @@ extension MachineSpec {
         if let same = volumes.first(where: { $0.volumeID == mount.volumeID }) {
             guard !same.leaving else {
                 throw CoveyError(
-                    .conflict, "volume \(mount.volume) is being taken from vm \(name)",
-                    remedy: "wait until that is done: covey volume inspect \(mount.volume)",
+                    .conflict, "volume \(mount.volume) is being detached from vm \(name)",
+                    remedy: "wait until it is detached: covey volume inspect \(mount.volume)",
                     resource: ResourceReference("volume", mount.volume), retryable: true)
             }
             if same.path == mount.path && same.readOnly == mount.readOnly { return false }
             throw CoveyError(
-                .conflict, "volume \(mount.volume) is attached to vm \(name) already, at \(same.path)",
+                .conflict, "volume \(mount.volume) is already attached to vm \(name) at \(same.path)",
                 remedy: "detach it first: covey volume detach \(mount.volume) \(name)",
                 resource: ResourceReference("volume", mount.volume))
         }
         if let same = volumes.first(where: { $0.path == mount.path }) {
             throw CoveyError(
-                .conflict, "vm \(name) has volume \(same.volume) at \(same.path) already",
+                .conflict, "vm \(name) already has volume \(same.volume) at \(same.path)",
                 remedy: "choose another path", resource: machine)
         }
         if scratch?.path == mount.path {
@@ -42,12 +42,12 @@ extension MachineSpec {
         }
         if let folder = shares.first(where: { $0.path == mount.path }) {
             throw CoveyError(
-                .conflict, "vm \(name) has the shared folder \(folder.hostPath) at \(mount.path)",
+                .conflict, "vm \(name) has the shared directory \(folder.hostPath) at \(mount.path)",
                 remedy: "choose another path", resource: machine)
         }
         guard volumes.count < limit else {
             throw CoveyError(
-                .exhausted, "vm \(name) has \(limit) volumes, and no room for another", remedy: "detach one first",
+                .exhausted, "vm \(name) already has the maximum of \(limit) volumes", remedy: "detach one first",
                 resource: machine)
         }
         volumes.append(mount)
@@ -67,7 +67,7 @@ extension MachineSpec {
         throw CoveyError(
             .notFound, "volume \(volume) is not attached to vm \(name)",
             remedy: volumes.isEmpty
-                ? "it has none" : "it has \(volumes.map(\.volume).joined(separator: ", "))",
+                ? "it has no volumes" : "it has \(volumes.map(\.volume).joined(separator: ", "))",
             resource: ResourceReference("volume", volume))
     }
 }

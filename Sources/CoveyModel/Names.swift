@@ -7,8 +7,8 @@ package enum Names {
             && name.utf8.allSatisfy { (97...122).contains($0) || (48...57).contains($0) || $0 == 45 }
         guard !valid else { return }
         throw CoveyError(
-            .invalid, "\(kind) name \"\(name)\" is no DNS label",
-            remedy: "use 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends",
+            .invalid, "\(kind) name \"\(name)\" is not a valid DNS label",
+            remedy: "use 1 to 63 characters of a-z, 0-9 and -, with a letter or digit at both ends",
             resource: ResourceReference(kind, name))
     }
 
@@ -25,7 +25,7 @@ package enum Names {
         guard !valid else { return }
         throw CoveyError(
             .invalid, "image name \"\(name)\" is not valid",
-            remedy: "write it as docker does: debian, debian:bookworm, registry.example.com/team/app:1.2",
+            remedy: "use Docker's syntax: debian, debian:bookworm, registry.example.com/team/app:1.2",
             resource: ResourceReference("image", name))
     }
 

@@ -57,13 +57,13 @@ extension TrafficLimit {
     package func check(_ option: String) throws(CoveyError) {
         let wrong: String? =
             if bytesPerSecond == nil, operationsPerSecond == nil {
-                "it limits nothing"
+                "no limit is specified"
             } else if let bytesPerSecond, !(1024...(1 << 50)).contains(bytesPerSecond) {
-                "\(bytesPerSecond) bytes a second are out of range"
+                "\(bytesPerSecond) bytes per second is out of range"
             } else if let operationsPerSecond, !(1...1_000_000_000).contains(operationsPerSecond) {
-                "\(operationsPerSecond) a second are out of range"
+                "\(operationsPerSecond) per second is out of range"
             } else if burstBytes != nil, bytesPerSecond == nil {
-                "a burst needs bytes a second"
+                "a burst requires a rate in bytes per second"
             } else if let burstBytes, !(1024...(1 << 50)).contains(burstBytes) {
                 "a burst of \(burstBytes) bytes is out of range"
             } else {
@@ -71,6 +71,7 @@ extension TrafficLimit {
             }
         guard let wrong else { return }
         throw CoveyError(
-            .invalid, "\(option) cannot be so: \(wrong)", remedy: "write it as 10M or 10M,burst=1M; at least 1K")
+            .invalid, "\(option) is not valid: \(wrong)",
+            remedy: "use a value such as 10M or 10M,burst=1M; the minimum is 1K")
     }
 }

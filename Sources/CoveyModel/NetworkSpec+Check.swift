@@ -32,17 +32,17 @@ extension NetworkSpec {
         case .v4: break
         case .v6:
             throw CoveyError(
-                .invalid, "\(block) is no IPv4 block", remedy: "give IPv6 blocks with --block6, beside an IPv4 block")
+                .invalid, "\(block) is not an IPv4 subnet", remedy: "use --block6 to add an IPv6 subnet")
         }
         guard (16...30).contains(block.length) else {
             throw CoveyError(
-                .invalid, "a block of /\(block.length) is too \(block.length < 16 ? "large" : "small") for a network",
+                .invalid, "a /\(block.length) subnet is too \(block.length < 16 ? "large" : "small") for a network",
                 remedy: "use /16 to /30, such as 10.90.0.0/24")
         }
         if let taken = unusable.first(where: { $0.overlaps(block) }) {
             throw CoveyError(
-                .invalid, "\(block) is of \(taken), which machines cannot be reached by",
-                remedy: "use a private block, such as 10.90.0.0/24")
+                .invalid, "\(block) overlaps the reserved range \(taken)",
+                remedy: "use a private subnet, such as 10.90.0.0/24")
         }
     }
 
@@ -50,8 +50,8 @@ extension NetworkSpec {
     package static func check6(_ block: AddressBlock) throws(CoveyError) {
         if case .v6(let first) = block.address, block.length == 64, first.high >> 56 == 0xFD { return }
         throw CoveyError(
-            .invalid, "\(block) is no unique local block of /64",
-            remedy: "use a /64 of fd00::/8, or --block6 auto for one made at random")
+            .invalid, "\(block) is not a unique local /64 subnet",
+            remedy: "use a /64 in fd00::/8, or --block6 auto for a random one")
     }
 }
 
@@ -60,6 +60,6 @@ extension EgressPolicy {
     package func check() throws(CoveyError) {
         guard case .only(let rules) = self, rules.count > NetworkSpec.ruleLimit else { return }
         throw CoveyError(
-            .invalid, "\(rules.count) egress rules are too many", remedy: "use at most \(NetworkSpec.ruleLimit)")
+            .invalid, "too many egress rules (\(rules.count))", remedy: "use at most \(NetworkSpec.ruleLimit)")
     }
 }

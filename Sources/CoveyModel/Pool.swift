@@ -44,7 +44,7 @@ package struct PoolSpec: Hashable, Codable, Sendable {
     /// Errors: ``ErrorCode/invalid`` for a size that cannot be.
     package static func check(size: Int) throws(CoveyError) {
         guard (0...largest).contains(size) else {
-            throw CoveyError(.invalid, "a pool holds 0 to \(largest) machines, and not \(size)")
+            throw CoveyError(.invalid, "the pool size must be 0 to \(largest), not \(size)")
         }
     }
 }

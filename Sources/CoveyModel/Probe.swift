@@ -47,29 +47,31 @@ package struct Probe: Hashable, Codable, Sendable {
         switch action {
         case .exec(let arguments):
             guard let name = arguments.first, !name.isEmpty else {
-                throw CoveyError(.invalid, "a probe runs no program", remedy: "write exec:COMMAND")
+                throw CoveyError(.invalid, "the probe has no command", remedy: "write exec:COMMAND")
             }
             guard !arguments.contains(where: { $0.utf8.contains(0) }),
                 arguments.reduce(0, { $0 + $1.utf8.count }) <= Probe.longestCommand
-            else { throw CoveyError(.invalid, "a probe's command is too long, or has a NUL in it") }
+            else { throw CoveyError(.invalid, "the probe's command is too long or contains a NUL byte") }
         case .tcp(let port): try Probe.check(port)
         case .http(let port, let path):
             try Probe.check(port)
             guard path.hasPrefix("/"), path.utf8.count <= 2048, path.utf8.allSatisfy({ (0x21...0x7e).contains($0) })
             else {
                 throw CoveyError(
-                    .invalid, "a probe cannot ask for the path \(path)",
-                    remedy: "write http:PORT/PATH, with other characters than ASCII's as %XX")
+                    .invalid, "the probe's path \(path) is not valid",
+                    remedy: "write http:PORT/PATH, and percent-encode non-ASCII characters")
             }
         }
         for (name, value, least) in [
             ("period", periodMilliseconds, 100), ("timeout", timeoutMilliseconds, 100),
             ("start period", startPeriodMilliseconds, 0),
         ] where !(Int64(least)...Probe.longest).contains(value) {
-            throw CoveyError(.invalid, "a probe's \(name) of \(value) ms cannot be had", remedy: "at most an hour")
+            throw CoveyError(
+                .invalid, "a probe's \(name) of \(value) ms is out of range",
+                remedy: "use 100ms to 1h; the start period can also be shorter")
         }
         guard (1...1000).contains(failures), (1...1000).contains(successes) else {
-            throw CoveyError(.invalid, "a probe counts 1 to 1000 attempts")
+            throw CoveyError(.invalid, "a probe's failure and success thresholds must be 1 to 1000")
         }
     }
 
@@ -77,7 +79,7 @@ package struct Probe: Hashable, Codable, Sendable {
     private static let longest: Int64 = 3_600_000
 
     private static func check(_ port: UInt16) throws(CoveyError) {
-        if port == 0 { throw CoveyError(.invalid, "a probe cannot ask port 0", remedy: "write a port from 1 to 65535") }
+        if port == 0 { throw CoveyError(.invalid, "a probe cannot use port 0", remedy: "write a port from 1 to 65535") }
     }
 }
 

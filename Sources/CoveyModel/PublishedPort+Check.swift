@@ -6,13 +6,13 @@ extension PublishedPort {
     package static func check(_ ports: [PublishedPort]) throws(CoveyError) {
         guard ports.count <= limit else {
             throw CoveyError(
-                .invalid, "\(ports.count) published ports are too many for a machine",
-                remedy: "use at most \(limit); a machine's own address reaches all of them")
+                .invalid, "too many published ports (\(ports.count))",
+                remedy: "use at most \(limit); all ports are reachable at the VM's own address")
         }
         for (index, port) in ports.enumerated() {
             if let other = ports[..<index].first(where: { $0.overlaps(port) }) {
                 throw CoveyError(
-                    .invalid, "\(port) and \(other) want the same port of the host", remedy: "publish each port once")
+                    .invalid, "\(port) and \(other) use the same host port", remedy: "publish each port once")
             }
         }
     }

@@ -46,7 +46,7 @@ package struct ResourceLimit: Hashable, Codable, Sendable, CustomStringConvertib
     package func check() throws(CoveyError) {
         guard resource != nil else {
             throw CoveyError(
-                .invalid, "there is no ulimit \"\(name)\"",
+                .invalid, "unknown ulimit \"\(name)\"",
                 remedy: "use one of \(ResourceLimit.names.sorted().joined(separator: ", "))")
         }
         guard min(soft, hard) >= ResourceLimit.unlimited, UInt64(bitPattern: soft) <= UInt64(bitPattern: hard) else {

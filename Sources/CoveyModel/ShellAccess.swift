@@ -22,9 +22,9 @@ package struct ShellAccess: Hashable, Sendable {
     package func check() throws(CoveyError) {
         guard !user.isEmpty, user.utf8.count <= 64, user.utf8.first != UInt8(ascii: "-"),
             user.utf8.allSatisfy({ $0 > 32 && $0 != 127 && !":/\"\\,".utf8.contains($0) })
-        else { throw CoveyError(.invalid, "\"\(user)\" is no user's name") }
+        else { throw CoveyError(.invalid, "\"\(user)\" is not a valid user name") }
         guard !keys.isEmpty, keys.count <= ShellAccess.mostKeys else {
-            throw CoveyError(.invalid, "a connection brings 1 to \(ShellAccess.mostKeys) public keys")
+            throw CoveyError(.invalid, "a connection must provide 1 to \(ShellAccess.mostKeys) public keys")
         }
         for key in keys { try ShellAccess.check(key: key) }
     }
@@ -32,7 +32,7 @@ package struct ShellAccess: Hashable, Sendable {
     /// Errors: ``ErrorCode/invalid`` for what is no public key, and for so many that no connection could bring its own.
     package static func check(machineKeys keys: [String]) throws(CoveyError) {
         guard keys.count <= mostMachineKeys else {
-            throw CoveyError(.invalid, "a machine takes at most \(mostMachineKeys) public keys of ssh")
+            throw CoveyError(.invalid, "a VM can have at most \(mostMachineKeys) SSH public keys")
         }
         for key in keys { try check(key: key) }
     }
@@ -47,8 +47,8 @@ package struct ShellAccess: Hashable, Sendable {
             })
         else {
             throw CoveyError(
-                .invalid, "\"\(key.prefix(24))…\" is no public key of ssh",
-                remedy: "give a line such as ssh-ed25519 AAAA…")
+                .invalid, "\"\(key.prefix(24))…\" is not a valid SSH public key",
+                remedy: "use a line such as ssh-ed25519 AAAA…")
         }
     }
 

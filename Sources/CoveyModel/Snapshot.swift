@@ -86,10 +86,10 @@ package struct SnapshotSchedule: Hashable, Codable, Sendable {
     /// A schedule. Errors: ``ErrorCode/invalid`` for one that no machine can have.
     package init(every: Duration, keep: Int) throws(CoveyError) {
         guard every >= .seconds(60), every <= .seconds(366 * 86_400) else {
-            throw CoveyError(.invalid, "--every \(every.text) cannot be had", remedy: "use 1m to 366d, such as 6h")
+            throw CoveyError(.invalid, "--every \(every.text) is out of range", remedy: "use 1m to 366d, such as 6h")
         }
         guard (1...100).contains(keep) else {
-            throw CoveyError(.invalid, "--keep \(keep) cannot be had", remedy: "use 1 to 100")
+            throw CoveyError(.invalid, "--keep \(keep) is out of range", remedy: "use 1 to 100")
         }
         everyMilliseconds = every.wholeMilliseconds
         self.keep = keep
@@ -122,13 +122,13 @@ extension VirtualMachine {
         }
         guard pendingFork == nil else {
             throw CoveyError(
-                .conflict, "vm \(name) is being forked or snapshotted already",
-                remedy: "try it again when that is done", resource: resource, retryable: true)
+                .conflict, "vm \(name) is already being forked or snapshotted",
+                remedy: "try again when it has finished", resource: resource, retryable: true)
         }
         guard status.runGeneration > 0 || status.copiedFrom != nil else {
             throw CoveyError(
-                .conflict, "vm \(name) has never run, and has no disk of its own yet",
-                remedy: "covey vm create makes as many like it as you want", resource: resource)
+                .conflict, "vm \(name) has never run and has no disk yet",
+                remedy: "start it first, or create identical VMs with covey vm create", resource: resource)
         }
         try checkForkable(drivers: drivers)
     }

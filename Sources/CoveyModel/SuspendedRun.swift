@@ -54,8 +54,8 @@ extension VirtualMachine {
         guard status.suspended != nil else { return }
         let name = metadata.name
         throw CoveyError(
-            .conflict, "vm \(name) is suspended, and its disk lacks what its memory holds",
-            remedy: "let it go on and stop it: covey vm resume \(name) && covey vm stop \(name)",
+            .conflict, "vm \(name) is suspended, so its disk may be missing unflushed writes",
+            remedy: "resume and stop it first: covey vm resume \(name) && covey vm stop \(name)",
             resource: ResourceReference("vm", name))
     }
 }

@@ -71,7 +71,8 @@ extension RestartPolicy: Codable {
         let container = try decoder.singleValueContainer()
         let text = try container.decode(String.self)
         guard let value = RestartPolicy(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is no restart policy")
+            throw DecodingError.dataCorruptedError(
+                in: container, debugDescription: "\(text) is not a valid restart policy")
         }
         self = value
     }

@@ -25,8 +25,8 @@ extension MachineValidation {
         guard description.utf8.count <= MachineValidation.longestDescription, isPlain else {
             throw CoveyError(
                 .invalid,
-                "the description is longer than \(MachineValidation.longestDescription) bytes or holds control "
-                    + "characters", remedy: "write a sentence")
+                "the description is longer than \(MachineValidation.longestDescription) bytes or contains "
+                    + "control characters", remedy: "use a short plain text")
         }
     }
 }

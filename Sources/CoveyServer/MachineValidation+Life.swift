@@ -16,7 +16,7 @@ extension MachineValidation {
         spec.onHostShutdown = request.onHostShutdown
         guard spec.removeWhenStopped, spec.startAtBoot else { return }
         throw CoveyError(
-            .invalid, "a machine that is deleted when it has stopped cannot be started with its host",
-            remedy: "leave --rm or --start-at-boot out")
+            .invalid, "a VM that is removed when it stops cannot start at boot",
+            remedy: "omit --rm or --start-at-boot")
     }
 }

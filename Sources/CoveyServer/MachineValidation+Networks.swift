@@ -10,8 +10,8 @@ extension MachineValidation {
         try PublishedPort.check(request.ports)
         if request.networks == [], !request.ports.isEmpty {
             throw CoveyError(
-                .invalid, "ports lead to a machine's network, and it is to have none",
-                remedy: "leave --network none or --publish out")
+                .invalid, "a VM without a network cannot publish ports",
+                remedy: "omit --network none or --publish")
         }
         try request.egress?.check()
         try request.networkLimit?.check("--network-limit")
@@ -22,7 +22,7 @@ extension MachineValidation {
     func check(networks: [NetworkAttachment]) throws(CoveyError) {
         guard networks.count <= Networks.interfaceLimit else {
             throw CoveyError(
-                .invalid, "\(networks.count) networks are too many for a machine",
+                .invalid, "too many networks (\(networks.count))",
                 remedy: "use at most \(Networks.interfaceLimit)")
         }
         var names: Set<String> = []
@@ -35,7 +35,7 @@ extension MachineValidation {
     }
 
     static func twice(network: String) -> CoveyError {
-        CoveyError(.invalid, "network \(network) is named twice", remedy: "name each network once")
+        CoveyError(.invalid, "network \(network) is specified twice", remedy: "specify each network once")
     }
 }
 
@@ -44,16 +44,17 @@ extension ServiceContext {
     func networks() async throws -> NetworkHostFacts {
         let facts = try await networkFacts()
         if facts.available { return facts }
+        let reason = facts.problems.isEmpty ? "no reason reported" : facts.problems.joined(separator: "; ")
         throw CoveyError(
             .unsupported,
-            "this host cannot carry networks: \(facts.problems.isEmpty ? "it does not say why" : facts.problems.joined(separator: "; "))",
-            remedy: "put that right, or make machines with --network none; covey doctor says more")
+            "networking is unavailable on this host: \(reason)",
+            remedy: "run covey doctor for details, or create VMs with --network none")
     }
 
     /// What the node can do for networks.
     func networkFacts() async throws -> NetworkHostFacts {
         let node = settings.node
-        return try await bounded("asking for the node's networks") { try await $0.networkFacts(on: node) }
+        return try await bounded("checking the node's network support") { try await $0.networkFacts(on: node) }
     }
 }
 
@@ -111,14 +112,15 @@ extension MachineResolution {
         let claimed = try await context.repositories.machines.claimed(ports, on: node)
         let open = ports.filter { !claimed.contains($0) }
         guard !open.isEmpty else { return }
-        let holders = try await context.bounded("looking at ports") { try await $0.portHolders(on: node, open) }
+        let holders = try await context.bounded("checking host ports") { try await $0.portHolders(on: node, open) }
         guard let holder = holders.first else { return }
-        let program = holder.program ?? "another program"
+        let program = holder.program ?? "another process"
         let pid = holder.pid.map { " (pid \($0))" } ?? ""
         throw CoveyError(
             .conflict,
-            "port \(holder.port.hostPort)/\(holder.port.transport.rawValue) on \(holder.port.place) is held by \(program)\(pid)",
-            remedy: "end it, or choose another port of the host",
+            "port \(holder.port.hostPort)/\(holder.port.transport.rawValue) on \(holder.port.place) is in use "
+                + "by \(program)\(pid)",
+            remedy: "stop that process, or choose another host port",
             resource: ResourceReference("port", holder.port.description))
     }
 }
@@ -126,13 +128,13 @@ extension MachineResolution {
 extension Networks {
     /// A network as a caller names it.
     func named(_ name: String, _ tenant: Tenant) async throws -> Network {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no network") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a network") }
         do {
             return try await get(tenant, name)
         } catch let error as CoveyError where error.code == .notFound {
             throw CoveyError.notFound(
                 "network", name,
-                remedy: "see which there are (covey network ls), or make one: covey network create \(name)")
+                remedy: "list networks with covey network ls, or create it: covey network create \(name)")
         }
     }
 }

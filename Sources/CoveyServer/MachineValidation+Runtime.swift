@@ -16,7 +16,7 @@ extension MachineValidation {
         if let name = runtime.hostname { try check(hostname: name) }
         if let signal = runtime.stopSignal, LinuxSignal.number(signal) == nil {
             throw CoveyError(
-                .invalid, "there is no signal \"\(signal)\"", remedy: "use a name such as SIGINT, or 1 to 64")
+                .invalid, "unknown signal \"\(signal)\"", remedy: "use a name such as SIGINT, or 1 to 64")
         }
         for limit in runtime.ulimits { try limit.check() }
         for (name, value) in sysctls.sorted(by: { $0.key < $1.key }) { try check(sysctl: name, value) }

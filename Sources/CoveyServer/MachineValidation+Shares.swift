@@ -2,7 +2,7 @@ internal import CoveyAPI
 internal import CoveyModel
 
 extension MachineValidation {
-    private static let otherWays = "other ways are covey cp and covey workspace"
+    private static let otherWays = "alternatively, use covey cp or covey workspace"
     private static let longestPath = 4095
 
     /// Whether a machine can see folders of the host as a request wants it. Whether they are there is found out with their
@@ -11,14 +11,14 @@ extension MachineValidation {
         guard !request.shares.isEmpty else { return }
         guard request.shares.count <= SharedFolder.limit else {
             throw CoveyError(
-                .invalid, "\(request.shares.count) shared folders are too many for a machine",
-                remedy: "share at most \(SharedFolder.limit), or the folder that they lie in")
+                .invalid, "too many shared directories (\(request.shares.count))",
+                remedy: "share at most \(SharedFolder.limit), or share a common parent directory")
         }
         if let driver = request.driver, !driver.sharesFolders {
             let able = DriverName.allCases.filter(\.sharesFolders).map(\.rawValue).joined(separator: " and ")
             throw CoveyError(
-                .unsupported, "machines of \(driver.rawValue) cannot see folders of the host",
-                remedy: "drivers that can are \(able); \(MachineValidation.otherWays)")
+                .unsupported, "the \(driver.rawValue) driver does not support shared directories",
+                remedy: "\(able) support them; \(MachineValidation.otherWays)")
         }
         var paths = Set(request.volumes.map { MachineValidation.plain($0.path) })
         if let scratch = request.scratch { paths.insert(MachineValidation.plain(scratch.path)) }
@@ -26,13 +26,14 @@ extension MachineValidation {
             let host = folder.hostPath
             guard host.hasPrefix("/"), host.utf8.count <= MachineValidation.longestPath, !host.utf8.contains(0) else {
                 throw CoveyError(
-                    .invalid, "the shared folder \"\(host)\" has no absolute path", remedy: "write it from / on")
+                    .invalid, "the shared directory \"\(host)\" is not an absolute path", remedy: "use an absolute path"
+                )
             }
-            try check(path: folder.path, of: "shared folder \(host)", isDevice: false)
+            try check(path: folder.path, of: "shared directory \(host)", isDevice: false)
             guard paths.insert(MachineValidation.plain(folder.path)).inserted else {
                 throw CoveyError(
-                    .invalid, "two things want to be at \(MachineValidation.plain(folder.path)) in the machine",
-                    remedy: "give each a path of its own")
+                    .invalid, "two file systems are mounted at \(MachineValidation.plain(folder.path))",
+                    remedy: "give each its own path")
             }
         }
     }
@@ -45,13 +46,13 @@ extension MachineResolution {
         guard !wanted.isEmpty else { return [] }
         guard let rights = HostRights.ofCaller else {
             throw CoveyError(
-                .denied, "folders of a host are shared by callers on that host alone, who come by its own socket",
-                remedy: "run covey on the host itself, or bring files with covey cp")
+                .denied, "only local clients on the daemon's Unix socket can share host directories",
+                remedy: "run covey on the host itself, or copy files with covey cp")
         }
         guard rights.groups.count <= SharedFolder.mostGroups else {
             throw CoveyError(
-                .unsupported, "user \(rights.uid) is in \(rights.groups.count) groups, too many to share folders with",
-                remedy: "call with fewer, such as by sg or setpriv: \(SharedFolder.mostGroups) can be kept")
+                .unsupported, "user \(rights.uid) is in too many groups (\(rights.groups.count)) to share directories",
+                remedy: "drop to at most \(SharedFolder.mostGroups) groups, for example with sg or setpriv")
         }
         return wanted.enumerated().map { index, folder in
             SharedFolder(

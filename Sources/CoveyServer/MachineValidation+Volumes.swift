@@ -18,7 +18,7 @@ extension MachineValidation {
     func check(volumes: [VolumeMount], scratch: ScratchDisk?) throws(CoveyError) {
         guard volumes.count <= Volumes.limit else {
             throw CoveyError(
-                .invalid, "\(volumes.count) volumes are too many for a machine", remedy: "use at most \(Volumes.limit)")
+                .invalid, "too many volumes (\(volumes.count))", remedy: "use at most \(Volumes.limit)")
         }
         var paths: Set<String> = []
         var names: Set<String> = []
@@ -51,12 +51,12 @@ extension MachineValidation {
         guard valid else {
             throw CoveyError(
                 .invalid, "the path \"\(path)\" of \(what) is not valid",
-                remedy: "write it from / on, such as /data, without spaces and ..")
+                remedy: "use an absolute path without spaces or .., such as /data")
         }
         let keeper = MachineValidation.kept.first { plain == $0 || plain.hasPrefix("\($0)/") }
         guard plain != "/", plain != "/run", keeper == nil || (isDevice && keeper == "/dev" && plain != "/dev") else {
             throw CoveyError(
-                .invalid, "the path \(plain) of \(what) belongs to the machine itself",
+                .invalid, "the path \(plain) of \(what) is reserved by the guest system",
                 remedy: "choose another, such as /data")
         }
     }
@@ -76,11 +76,11 @@ extension MachineValidation {
     }
 
     static func twice(_ volume: String) -> CoveyError {
-        CoveyError(.invalid, "volume \(volume) is named twice", remedy: "name each volume once")
+        CoveyError(.invalid, "volume \(volume) is specified twice", remedy: "specify each volume once")
     }
 
     private static func taken(_ path: String) -> CoveyError {
-        CoveyError(.invalid, "two disks want to be at \(plain(path))", remedy: "give each a path of its own")
+        CoveyError(.invalid, "two disks are mounted at \(plain(path))", remedy: "give each its own path")
     }
 
     private func check(size: ByteCount, of what: String) throws(CoveyError) {
@@ -113,13 +113,13 @@ extension MachineResolution {
 extension Volumes {
     /// A volume as a caller names it.
     func named(_ name: String, _ tenant: Tenant) async throws -> Volume {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no volume") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a volume") }
         do {
             return try await get(tenant, name)
         } catch let error as CoveyError where error.code == .notFound {
             throw CoveyError.notFound(
                 "volume", name,
-                remedy: "see which there are (covey volume ls), or make one: covey volume create \(name) --size 1G")
+                remedy: "list volumes with covey volume ls, or create it: covey volume create \(name) --size 1G")
         }
     }
 }

@@ -58,8 +58,8 @@ package struct MachineValidation: Sendable {
         try check(description: request.description)
         guard !request.protected || !request.removeWhenStopped else {
             throw CoveyError(
-                .invalid, "a machine cannot be both protected and removed when it stops",
-                remedy: "leave --protect or --rm out")
+                .invalid, "a VM cannot be both protected and removed when it stops",
+                remedy: "omit --protect or --rm")
         }
         spec.description = request.description.flatMap { $0.isEmpty ? nil : $0 }
         spec.protected = request.protected
@@ -79,7 +79,7 @@ package struct MachineValidation: Sendable {
     private func check(ready probe: Probe?, in spec: MachineSpec) throws(CoveyError) {
         guard (spec.ready == .probe) == (probe != nil) else {
             throw CoveyError(
-                .invalid, probe == nil ? "ready is a probe that is missing" : "ready_probe goes with ready: probe")
+                .invalid, probe == nil ? "ready: probe requires ready_probe" : "ready_probe requires ready: probe")
         }
         try probe?.check()
     }
@@ -88,8 +88,8 @@ package struct MachineValidation: Sendable {
     package func check(disk: ByteCount?, image: Image) throws(CoveyError) {
         guard let disk, let size = image.status.size, disk < size else { return }
         throw CoveyError(
-            .invalid, "a disk of \(disk) is smaller than the image \(image.metadata.name) of \(size.rounded)",
-            remedy: "use --disk \(size) or more, or leave it out")
+            .invalid, "a disk of \(disk) is smaller than the image \(image.metadata.name) (\(size.rounded))",
+            remedy: "use --disk \(size) or more, or omit it")
     }
 
     /// Whether the host's drivers can do what is asked. `facts` is empty where nothing is known of them.
@@ -98,14 +98,14 @@ package struct MachineValidation: Sendable {
         let wanted = driver.map { name in facts.filter { $0.driver == name } } ?? Array(facts.prefix(1))
         guard !facts.isEmpty else { return }
         guard let usable = wanted.first(where: \.available) else {
-            let name = driver?.rawValue ?? "any driver"
+            let name = driver?.rawValue ?? "the default driver"
             let able = facts.filter(\.available).map { "--driver \($0.driver.rawValue)" }.joined(separator: ", ")
-            let reason = wanted.compactMap(\.reason).first ?? "it is not part of this daemon"
+            let reason = wanted.compactMap(\.reason).first ?? "this daemon does not include it"
             throw CoveyError(
-                .unsupported, "\(name) cannot run machines here: \(reason)",
+                .unsupported, "\(name) cannot run VMs on this host: \(reason)",
                 remedy: driver == nil || driver == .qemu
                     ? "install it: apt-get install qemu-system-x86"
-                    : "leave --driver out, or use one that can: \(able.isEmpty ? "none" : able)")
+                    : "omit --driver, or use an available one: \(able.isEmpty ? "none" : able)")
         }
         guard accel != .auto, !usable.accelerators.isEmpty, !usable.accelerators.contains(accel) else { return }
         throw CoveyError(
@@ -116,11 +116,11 @@ package struct MachineValidation: Sendable {
     /// Whether a program can be run at all.
     package func check(_ program: Program) throws(CoveyError) {
         guard let first = program.arguments.first, !first.isEmpty else {
-            throw CoveyError(.invalid, "there is no program to run", remedy: "write it behind --")
+            throw CoveyError(.invalid, "no command to run", remedy: "specify it after --")
         }
         let size = program.arguments.reduce(0) { $0 + $1.utf8.count + 1 }
         guard size <= 128 << 10, !program.arguments.contains(where: { $0.utf8.contains(0) }) else {
-            throw CoveyError(.invalid, "the program's arguments are longer than 128 KiB or hold a NUL byte")
+            throw CoveyError(.invalid, "the command's arguments are longer than 128 KiB or contain a NUL byte")
         }
         try check(environment: program.environment)
         try check(user: program.user, workingDirectory: program.workingDirectory)
@@ -136,7 +136,7 @@ package struct MachineValidation: Sendable {
     /// Whether labels can be stored and selected by.
     package func check(labels: [String: String]) throws(CoveyError) {
         guard labels.count <= 64 else {
-            throw CoveyError(.invalid, "\(labels.count) labels are too many", remedy: "use at most 64")
+            throw CoveyError(.invalid, "too many labels (\(labels.count))", remedy: "use at most 64")
         }
         for (key, value) in labels.sorted(by: { $0.key < $1.key }) {
             let valid =

@@ -16,7 +16,7 @@ final class RequestReader<Message: Sendable>: @unchecked Sendable {
 
     /// The next message. Errors: ``ErrorCode/invalid`` at the end.
     func first() async throws -> Message {
-        guard let message = try await next() else { throw CoveyError(.invalid, "the call has no first message") }
+        guard let message = try await next() else { throw CoveyError(.invalid, "the request stream is empty") }
         return message
     }
 
@@ -26,7 +26,7 @@ final class RequestReader<Message: Sendable>: @unchecked Sendable {
         {
             guard let message = try await self.next() else { return nil }
             guard let data = read(message) else {
-                throw CoveyError(.invalid, "a later message of \(what) is no data")
+                throw CoveyError(.invalid, "expected a data message in \(what)")
             }
             return [UInt8](data)
         }

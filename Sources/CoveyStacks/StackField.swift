@@ -74,31 +74,33 @@ package struct StackField: Sendable {
 
 extension StackField {
     static let ofNetworks = [
-        StackField("block", .text(), "10.90.0.0/24", isFixed: true, about: "The IPv4 block; a free one without it.") {
+        StackField("block", .text(), "10.90.0.0/24", isFixed: true, about: "IPv4 subnet (default: a free one).") {
             AddressBlock($0).map { [$0.description] }
         },
-        StackField("block6", .text(), "auto", isFixed: true, about: "The IPv6 block, a /64, or auto.") {
+        StackField("block6", .text(), "auto", isFixed: true, about: "IPv6 subnet: a /64, or auto.") {
             IPv6Choice($0).map { [$0.description] }
         }.fitting { there, declared in declared == .text("auto") ? there != .text("none") : there == declared },
-        StackField("mtu", .number(1280...65_535), "1450", about: "The largest packet, in bytes."),
-        StackField("shared", .flag, "true", about: "Whether other shared networks are reached."),
-        StackField("hostAccess", .flag, "true", about: "Whether machines reach services of the host."),
-        StackField("egress", .text(), "closed", about: "What machines reach outside: open, closed or RULE,….") {
+        StackField("mtu", .number(1280...65_535), "1450", about: "MTU in bytes."),
+        StackField("shared", .flag, "true", about: "Allow traffic to and from other shared networks."),
+        StackField("hostAccess", .flag, "true", about: "Allow VMs to reach services on the host."),
+        StackField(
+            "egress", .text(), "closed", about: "Egress policy: open, closed or a comma-separated list of rules."
+        ) {
             EgressPolicy($0).map { [$0.description] }
         },
         fixedLabels,
     ]
 
     static let ofVolumes = [
-        StackField("size", .text(), "10G", isRequired: true, about: "Its size; it grows and never shrinks.") {
+        StackField("size", .text(), "10G", isRequired: true, about: "Size of the volume. It can only grow.") {
             ByteCount($0).map { [$0.description] }
         },
-        StackField("raw", .flag, "true", isFixed: true, about: "Whether it has no file system."), fixedLabels,
+        StackField("raw", .flag, "true", isFixed: true, about: "Do not create a file system."), fixedLabels,
     ]
 
     static let ofImages = [
-        StackField("pull", .text(), "docker.io/library/nginx:1.27", about: "The reference that it is pulled from."),
-        StackField("build", .text(), "debian:bookworm", about: "What it is built from: debian or debian:SUITE."),
+        StackField("pull", .text(), "docker.io/library/nginx:1.27", about: "Registry reference to pull."),
+        StackField("build", .text(), "debian:bookworm", about: "Source to build: debian or debian:SUITE."),
     ]
 
     static let ofMachines = [
@@ -114,17 +116,17 @@ extension StackField {
             about: "Replaces both the image's entrypoint and its command."),
         StackField(
             "shares", .list, "/srv/site:/var/www:ro", isFixed: true,
-            about: "Folders of the host and where the machine sees them: HOSTDIR:PATH[:ro]."
+            about: "Folders of the host and where the VM sees them: HOSTDIR:PATH[:ro]."
         ) { text in
             guard var folder = SharedFolder(text), folder.hostPath.hasPrefix("/") else { return nil }
             folder.path = plain(folder.path)
             return [folder.text]
         },
         StackField(
-            "volumes", .list, "data:/var/lib/data", about: "Volumes and where the machine sees them: NAME:PATH[:ro]."
+            "volumes", .list, "data:/var/lib/data", about: "Volumes and where the VM sees them: NAME:PATH[:ro]."
         ) { VolumeMount($0).map { ["\($0.volume):\(plain($0.path))\($0.readOnly ? ":ro" : "")"] } },
         StackField(
-            "scratch", .text(), "1G:/scratch", isFixed: true, about: "A disk that lives and dies with the machine."
+            "scratch", .text(), "1G:/scratch", isFixed: true, about: "A disk that lives and dies with the VM."
         ) { ScratchDisk($0).map { ["\($0.size):\(plain($0.path))"] } },
         StackField(
             "networks", .list, "front:ip=10.90.0.7", about: "Networks: NET[:ip=ADDRESS,ip6=ADDRESS,mac=MAC]."
@@ -171,12 +173,12 @@ extension StackField {
             "onHostShutdown", .text(words: HostShutdownAction.allCases.map(\.rawValue)), "stay-down",
             about: "What happens when its host goes down."),
         StackField("protected", .flag, "true", about: "Whether it cannot be deleted."),
-        StackField("after", .set, "db", about: "Machines of this stack that are ready before it is made."),
+        StackField("after", .set, "db", about: "VMs of this stack that are ready before it is made."),
     ]
 
-    private static let labels = StackField("labels", .map, "tier: web", about: "Free labels.")
+    private static let labels = StackField("labels", .map, "tier: web", about: "Labels.")
     /// Networks and volumes keep the labels that they were made with.
-    private static let fixedLabels = StackField("labels", .map, "tier: web", isFixed: true, about: "Free labels.")
+    private static let fixedLabels = StackField("labels", .map, "tier: web", isFixed: true, about: "Labels.")
 
     /// A path as the daemon keeps it: without `/` at its end.
     private static func plain(_ path: String) -> String {

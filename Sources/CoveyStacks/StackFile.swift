@@ -33,7 +33,7 @@ package struct StackFile {
                 }
             } else if !word.hasPrefix("x-") {
                 throw refusal(
-                    key, "a stack has no \(word)",
+                    key, "unknown key \(word)",
                     remedy: StackHint.forKey(word, known: ["stack"] + StackKind.allCases.map(\.rawValue)))
             }
         }
@@ -61,11 +61,12 @@ package struct StackFile {
         do { root = try Yams.compose(yaml: text) } catch {
             let (mark, problem) = Self.place(of: error)
             throw CoveyError(
-                .invalid, "\(path)\(mark.map { ":\($0.line):\($0.column)" } ?? ""): this is no YAML: \(problem)",
-                remedy: "an example: covey apply --help")
+                .invalid, "\(path)\(mark.map { ":\($0.line):\($0.column)" } ?? ""): invalid YAML: \(problem)",
+                remedy: "see covey apply --help for an example")
         }
         guard let root, root.mapping != nil else {
-            throw CoveyError(.invalid, "\(path): the file holds no stack", remedy: "an example: covey apply --help")
+            throw CoveyError(
+                .invalid, "\(path): the file contains no stack", remedy: "see covey apply --help for an example")
         }
         return root
     }
@@ -77,10 +78,10 @@ package struct StackFile {
             .composer(_, let problem, let mark, _):
             (mark, problem)
         case .duplicatedKeysInMapping(let keys, let context):
-            (context.mark, "\(keys.joined(separator: ", ")) is there twice")
+            (context.mark, "\(keys.joined(separator: ", ")) is defined twice")
         case .reader(let problem, _, _, _), .writer(let problem), .emitter(let problem), .representer(let problem):
             (nil, problem)
-        case .no, .memory, .dataCouldNotBeDecoded: (nil, "it cannot be read as UTF-8 text")
+        case .no, .memory, .dataCouldNotBeDecoded: (nil, "the file is not valid UTF-8")
         }
     }
 
@@ -99,7 +100,7 @@ package struct StackFile {
             if word.hasPrefix("x-") { continue }
             guard let field = kind.field(word) else {
                 throw refusal(
-                    key, "a \(singular) has no \(word)",
+                    key, "unknown \(singular) key \(word)",
                     remedy: StackHint.forKey(word, known: kind.fields.map(\.name)))
             }
             if value.isNothing || (value.scalar?.string == "" && word != "entrypoint") { continue }
@@ -110,18 +111,19 @@ package struct StackFile {
                 key, "\(singular) \(name) has no \(field.name)", remedy: "write \(field.name): \(field.example)")
         }
         if kind == .images && fields.count != 1 {
-            throw refusal(key, "image \(name) needs one origin", remedy: "write pull: REFERENCE or build: debian")
+            throw refusal(
+                key, "image \(name) needs exactly one source", remedy: "write pull: REFERENCE or build: debian")
         }
         if fields["command"] != nil, fields["args"] != nil {
             throw refusal(
-                key, "machine \(name) has both command and args",
+                key, "vm \(name) has both command and args",
                 remedy: "use args to keep the image's entrypoint, or command to replace it")
         }
         // A VM stores one list of arguments, so that is what is compared.
         if case .list(var words)? = fields.removeValue(forKey: "entrypoint") {
             if case .list(let rest)? = fields.removeValue(forKey: "args") ?? fields["command"] { words += rest }
             guard !words.isEmpty else {
-                throw refusal(key, "machine \(name) has an empty entrypoint and no command", remedy: "add command: […]")
+                throw refusal(key, "vm \(name) has an empty entrypoint and no command", remedy: "add command: […]")
             }
             fields["command"] = .list(words)
         }
@@ -179,7 +181,10 @@ package struct StackFile {
         for (place, name, value) in entries {
             guard !name.isEmpty, name == InputText.trimmed(name),
                 name.unicodeScalars.allSatisfy({ $0 != "=" && InputText.invisibleName($0) == nil })
-            else { throw refusal(place, "\"\(name)\" is no key", remedy: "write \(field.name): {\(field.example)}") }
+            else {
+                throw refusal(
+                    place, "\"\(name)\" is not a valid key", remedy: "write \(field.name): {\(field.example)}")
+            }
             pairs[name] = value
         }
         return pairs
@@ -248,8 +253,8 @@ package struct StackFile {
             for name in machine.after where !names.contains(name) {
                 throw refusal(
                     machines[machine.name]?.place(of: name),
-                    "machine \(machine.name) waits for \(name), which the stack has not",
-                    remedy: "after names machines of the same file")
+                    "vm \(machine.name) waits for \(name), which is not in the stack",
+                    remedy: "after can only list VMs from the same file")
             }
         }
         while !waiting.isEmpty {
@@ -257,7 +262,7 @@ package struct StackFile {
                 throw refusal(
                     waiting.first.flatMap { machines[$0.name]?.name },
                     "\(waiting.map(\.name).joined(separator: ", ")) wait for each other",
-                    remedy: "take one of their after lines away")
+                    remedy: "remove one of their after entries to break the cycle")
             }
             let machine = waiting.remove(at: next)
             done.insert(machine.name)
@@ -279,7 +284,7 @@ package struct StackFile {
         while let next = pending.popLast() {
             guard let mapping = next.mapping else {
                 if !visited.isEmpty { throw refusal(next, "only maps can be merged", remedy: "write <<: *ANCHOR") }
-                throw refusal(next, "\(what) is no map", remedy: "write KEY: VALUE lines, each two spaces further in")
+                throw refusal(next, "\(what) must be a map", remedy: "write KEY: VALUE lines, indented by two spaces")
             }
             guard visited.insert([next.mark?.line, next.mark?.column]).inserted else { continue }
             for (key, value) in mapping {
@@ -296,14 +301,18 @@ package struct StackFile {
 
     private func string(_ node: Yams.Node, _ what: String) throws(CoveyError) -> String {
         guard let text = node.scalar?.string else {
-            throw refusal(node, "\(what) is no text", remedy: "write one value; put it in quotes where it has signs")
+            throw refusal(
+                node, "\(what) must be a string",
+                remedy: "write a single value, in quotes if it contains special characters")
         }
         return text
     }
 
     private func wrong(_ node: Yams.Node, _ field: StackField) -> CoveyError {
         let isList = if case .list = field.form { true } else if case .set = field.form { true } else { false }
-        let found = node.scalar.map { "\"\($0.string)\" is no \(field.name)" } ?? "this is no \(field.name)"
+        let found =
+            node.scalar.map { "\"\($0.string)\" is not valid for \(field.name)" }
+            ?? "this value is not valid for \(field.name)"
         return refusal(
             node, found, remedy: "write \(field.name): \(isList ? "[\"\(field.example)\"]" : field.example)")
     }

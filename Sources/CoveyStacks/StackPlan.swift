@@ -87,7 +87,7 @@ package struct StackPlan: Hashable, Sendable {
         if let other = existing.stack, other != stack {
             throw CoveyError(
                 .conflict, "\(what) belongs to the stack \(other)",
-                remedy: "give it another name here, or take it out of that stack first")
+                remedy: "use another name, or remove it from that stack first")
         }
         // That an image is there is all that is asked: what it was made from may have moved on since.
         if declared.kind == .images {
@@ -112,7 +112,7 @@ package struct StackPlan: Hashable, Sendable {
             throw CoveyError(
                 .conflict, "\(what) cannot change its \(fields.joined(separator: ", "))",
                 remedy: declared.kind == .machines
-                    ? "--replace makes it anew from its image; what its disk holds is lost"
+                    ? "use --replace to recreate it from its image; its root disk will be lost"
                     : "remove it first, or give it another name")
         }
         return StackStep(action: .replace, resource: declared, there: existing, differences: differences)

@@ -91,7 +91,10 @@ extension StackResource {
             ("limits", spec.networkLimit != nil || spec.diskLimit != nil), ("time to live", spec.expiresAt != nil),
             ("deletion when it stops", spec.removeWhenStopped),
             ("stop timeout", spec.stopTimeoutMilliseconds != usual.stopTimeoutMilliseconds),
-            ("program's user, folder, environment or terminal", program.map { $0 != Program(arguments: []) } ?? false),
+            (
+                "program's user, directory, environment or terminal",
+                program.map { $0 != Program(arguments: []) } ?? false
+            ),
             ("times of its probes", !spec.hasUsualProbes),
         ]
         return facts.filter { $0.1 }.map { $0.0 }

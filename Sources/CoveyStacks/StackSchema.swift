@@ -7,19 +7,19 @@ package enum StackSchema {
         var properties: [String: JSONValue] = [
             "stack": .object([
                 "type": .string("string"), "pattern": .string("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"),
-                "description": .string("Its name; all it makes carries it in the label \(Stack.label)."),
+                "description": .string("Name of the stack, stored on its resources in the label \(Stack.label)."),
             ])
         ]
         for kind in StackKind.allCases {
             properties[kind.rawValue] = .object([
                 "type": types("object"),
                 "additionalProperties": resource(kind),
-                "description": .string("Each \(kind.singular) by its name."),
+                "description": .string("The stack's \(kind.rawValue), by name."),
             ])
         }
         return .object([
             "$schema": .string("https://json-schema.org/draft/2020-12/schema"),
-            "title": .string("A stack of Covey"),
+            "title": .string("Covey stack file"),
             "type": .string("object"),
             "required": .array([.string("stack")]),
             "properties": .object(properties),

@@ -17,7 +17,9 @@ extension Stack {
                 case .images:
                     guard images.contains(resource.name), resource.name != builtInImage else { continue }
                     guard !resource.fields.isEmpty else {
-                        notes.append("image \(resource.name) came from a file: covey image export carries it")
+                        notes.append(
+                            "image \(resource.name) has no source that a stack can declare; transfer it with "
+                                + "covey image export")
                         continue
                     }
                 case .machines:
@@ -26,7 +28,7 @@ extension Stack {
                     resource.fields["args"] = nil
                     if !resource.unsaid.isEmpty {
                         let what = resource.unsaid.joined(separator: ", ")
-                        notes.append("machine \(resource.name) has what no stack can say: \(what)")
+                        notes.append("vm \(resource.name) has settings that cannot be exported: \(what)")
                     }
                 case .volumes: break
                 }

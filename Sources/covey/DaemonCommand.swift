@@ -13,31 +13,31 @@ struct DaemonCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "daemon", abstract: "Run the daemon in the foreground.",
         discussion: """
-            Machines go on when the daemon ends, and the next one takes them over. SIGHUP has it read its configuration
-            again: `covey config show` says which settings take effect then, and which take a restart.
+            VMs keep running when the daemon exits, and the next daemon adopts them. SIGHUP reloads the configuration; \
+            `covey config show` lists which settings need a restart instead.
 
             Example: covey daemon --root /srv/covey
             """)
 
-    @Option(help: "Keep everything below this folder instead of in /var/lib/covey and /run/covey.")
+    @Option(help: "Keep all files under this directory instead of /var/lib/covey and /run/covey.")
     var root: String?
 
     @Option(help: "The configuration file.")
     var config: String?
 
-    @Option(help: "trace, debug, info, notice, warning, error or critical.")
+    @Option(help: "Log level: trace, debug, info, notice, warning, error or critical.")
     var logLevel: String?
 
     @Option(
         help:
-            "Where state is kept: sqlite, etcd (a member of its own), or etcd://HOST:PORT,…/PREFIX?ca=FILE&cert=FILE&key=FILE."
+            "State store: sqlite, etcd (managed), or etcd://HOST:PORT,…/PREFIX?ca=FILE&cert=FILE&key=FILE."
     )
     var store: String?
 
-    @Option(help: "The node's name among the daemons of one store, where it is not to be the host's.")
+    @Option(help: "Node name, unique within the store (default: the host name).")
     var nodeName: String?
 
-    @Flag(help: "Make the root's folders and identity, print its instance id, and end.")
+    @Flag(help: "Create the daemon's directories and identity, print the instance id, and exit.")
     var prepare = false
 
     func run() async throws {
@@ -110,7 +110,7 @@ struct DaemonCommand: AsyncParsableCommand {
     private static func group(_ name: String) throws -> UInt32 {
         if let number = UInt32(name) { return number }
         guard let entry = getgrnam(name) else {
-            throw CoveyError(.invalid, "there is no group \(name)", remedy: "groupadd --system \(name)")
+            throw CoveyError(.invalid, "group \(name) does not exist", remedy: "groupadd --system \(name)")
         }
         return entry.pointee.gr_gid
     }

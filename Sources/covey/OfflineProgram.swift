@@ -16,7 +16,8 @@ enum OfflineProgram {
             } else {
                 guard root.store == "etcd" else {
                     throw CoveyError(
-                        .invalid, "this root has no etcd member of its own", remedy: "--survivor is for store: etcd")
+                        .invalid, "this root directory has no managed etcd member",
+                        remedy: "--survivor requires store: etcd")
                 }
                 report = try await state.recover(from: nil, replaces: false)
             }
@@ -56,7 +57,7 @@ enum OfflineProgram {
         }
         let (configuration, settings) = found
         let file = question.file ?? environment["COVEY_CONFIG"] ?? configuration.folders.configuration
-        if findings.isEmpty { findings.append(Finding("config.readable", .pass, "the configuration can be read")) }
+        if findings.isEmpty { findings.append(Finding("config.readable", .pass, "the configuration is valid")) }
         let examination = HostExamination(
             settings, configuration: file,
             authorities: [configuration.registryAuthorities, configuration.catalogCA, configuration.guestCA]

@@ -109,7 +109,7 @@ import Yams
         #expect(lines[1] == "image  100  " + String(repeating: "█", count: 10))
         #expect(lines[2] == "vmm    300  " + String(repeating: " ", count: 10) + String(repeating: "█", count: 30))
         #expect(lines[4].hasPrefix("total  400"))
-        #expect(TimelineDrawing.text([]) == "there was no start yet\n")
+        #expect(TimelineDrawing.text([]) == "the VM has not been started yet\n")
     }
 
     @Test("a machine's ports say who listens, where that is reached, and what is published though nobody listens")
@@ -277,17 +277,17 @@ import Yams
     func refusals() {
         #expect(
             refusal("machine:\n  cpus: 2\n  cpu: 3\n")?.message.hasSuffix(".yaml:3: unknown key machine.cpu") == true)
-        #expect(refusal("machine: 3\n")?.message.contains(":1: machine is no map") == true)
-        #expect(refusal("machine:\n  cpus: [1]\n")?.message.contains(":2: machine.cpus is no single value") == true)
+        #expect(refusal("machine: 3\n")?.message.contains(":1: machine must be a map") == true)
+        #expect(refusal("machine:\n  cpus: [1]\n")?.message.contains(":2: machine.cpus must be a single value") == true)
         #expect(refusal("machine.cpus: 1\nmachine:\n  cpus: 2\n")?.message.contains("given twice") == true)
         #expect(refusal("a: [")?.code == .invalid)
         let value = refusal("machine:\n  memory: 12x\n")
         #expect(value?.code == .invalid)
-        #expect(value?.message.contains(".yaml:2: \"12x\" is no size") == true)
+        #expect(value?.message.contains(".yaml:2: \"12x\" is not a size") == true)
         let variable = refusal("", environment: ["COVEY_MACHINE_ACCEL": "fast"])
         #expect(
             variable?.message
-                == "machine.accel from environment COVEY_MACHINE_ACCEL: \"fast\" is none of auto, kvm, tcg")
+                == "machine.accel from environment COVEY_MACHINE_ACCEL: \"fast\" is not one of auto, kvm, tcg")
     }
 
     @Test("a named file that is not there is not found, and a root that is not absolute invalid")

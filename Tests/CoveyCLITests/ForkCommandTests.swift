@@ -28,11 +28,11 @@ import Testing
     func told() {
         var outcome = ForkOutcome(
             template: ids.next(), copies: [ids.next(), ids.next(), ids.next()], stoodStillMilliseconds: 312)
-        #expect(outcome.told(of: "web") == "web stood still for 312 ms; its memory is shared with 3 copies")
+        #expect(outcome.told(of: "web") == "web was paused for 312 ms; its memory is shared with 3 copies")
         outcome.copiedMemory = true
         #expect(
             outcome.told(of: "web")
-                == "web stood still for 312 ms; its memory was copied once into a new template, which 3 copies share")
+                == "web was paused for 312 ms; its memory was copied once into a new template, which 3 copies share")
         outcome.copies = [ids.next()]
         #expect(outcome.told(of: "web").hasSuffix("into a new template, which 1 copy shares"))
         outcome.copiedMemory = false
@@ -51,11 +51,11 @@ import Testing
             spec: MachineSpec(image: "x"), status: MachineStatus())
         #expect(machine.lineage.isEmpty)
         machine.spec.origin = MachineOrigin(machine: source, name: "web", template: ids.next())
-        #expect(machine.lineage == ["forked from: web (\(source)), which it has not begun as yet"])
+        #expect(machine.lineage == ["forked from: web (\(source)) (pending)"])
         machine.status.beganWith = machine.spec.origin?.template
         #expect(machine.lineage == ["forked from: web (\(source))"])
         machine.status.diskLayers = 2
-        #expect(machine.lineage.last == "its disk stands on 2 layers of forks and snapshots")
+        #expect(machine.lineage.last == "its disk has 2 backing layers from forks and snapshots")
         machine.status.diskLayers = nil
         machine.spec.fork = ForkRequest(template: template, names: ["a", "b"])
         #expect(machine.lineage.last == "being forked: a, b")

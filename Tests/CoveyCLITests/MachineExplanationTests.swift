@@ -33,9 +33,9 @@ import Testing
         }
         #expect(
             lines(MachineExplanation(waiting, operations: [], events: [])) == [
-                "web is running: it is not ready yet", "wanted: running", "ready when: tcp:80 succeeds",
+                "web is running: it is not ready yet", "desired: running", "ready when: tcp:80 succeeds",
                 "Ready is false: ProbeFails: not ready yet: nobody listens",
-                "hint: see what it says: covey logs --console web",
+                "hint: check the console log: covey logs --console web",
             ])
     }
 
@@ -50,7 +50,7 @@ import Testing
         let explanation = MachineExplanation(ready, operations: [], events: [])
         #expect(
             lines(explanation) == [
-                "web is running: it is ready", "wanted: running",
+                "web is running: it is ready", "desired: running",
                 "RestartNeeded is true: SpecChanged: cpus waits for the next start",
             ])
         let json = try ModelPrinter.object(explanation, .json)
@@ -68,8 +68,8 @@ import Testing
         }
         #expect(
             lines(MachineExplanation(crashed, operations: [], events: [])) == [
-                "web is failed: the guest crashed", "wanted: running",
-                "restarts: 2 by policy always, the next at 1970-01-01T00:00:04Z", "last error: a kernel panic",
+                "web is failed: the guest crashed", "desired: running",
+                "restarts: 2 by policy always, next at 1970-01-01T00:00:04Z", "last error: a kernel panic",
                 "  read its console", "hint: start it: covey vm start web",
             ])
         var stopped = crashed
@@ -95,13 +95,13 @@ import Testing
                 image.status.state = state
                 let explanation = MachineExplanation(
                     waiting, images: [image], kernels: [kernel], operations: [], events: [])
-                #expect(explanation.reason == "its node waits until \(awaited) is made")
+                #expect(explanation.reason == "the node is waiting for \(awaited) to be ready")
                 #expect(explanation.remedy == nil)
             }
         }
         let pending = MachineExplanation(
             machine(.pending), images: [image], kernels: [kernel], operations: [], events: [])
-        #expect(pending.reason == "its node has not begun with it")
+        #expect(pending.reason == "the node has not started processing it")
     }
 
     @Test("what is under way and the newest events are its own")
@@ -129,8 +129,8 @@ import Testing
         #expect(explanation.operation == own)
         #expect(explanation.events.map(\.message) == (3...7).map { "restart \($0)" })
         let lines = lines(explanation)
-        #expect(lines.contains("under way: startMachine, at vmm"))
+        #expect(lines.contains("in progress: startMachine, at vmm"))
         #expect(lines.contains("  1970-01-01T00:00:00Z  restarting (3 times)  restart 7"))
-        #expect(lines.last == "hint: see how far it is: covey operation watch \(own.metadata.id)")
+        #expect(lines.last == "hint: follow the progress: covey operation watch \(own.metadata.id)")
     }
 }

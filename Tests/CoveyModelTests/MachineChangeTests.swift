@@ -129,7 +129,7 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
             "volumes.v0": .now, "volumes.v1": .now, "volumes.v2": .now, "volumes.v3": .nextStart,
         ]
         #expect(plan.mapValues { $0.applies } == moments)
-        #expect(plan["volumes.v3"]?.reason == "its 3 places for disks are taken")
+        #expect(plan["volumes.v3"]?.reason == "all 3 hot-plug slots are in use")
         let paused = { (machine: VirtualMachine) in
             var machine = machine
             machine.status.phase = .paused

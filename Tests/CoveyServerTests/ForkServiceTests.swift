@@ -58,11 +58,11 @@ extension TestServer {
                 #expect(request.names == ["web-1", "web-3", "web-4"])
                 #expect(asked.mutation.operation?.spec.kind == .forkMachine)
                 #expect(asked.mutation.operation?.spec.target == ResourceReference("vm", "web"))
-                #expect(asked.left == ["the host's 8080:80 leads to vm web"])
+                #expect(asked.left == ["published port 8080:80 of vm web"])
                 #expect(try await client.madeFork(asked) == nil)
 
                 let busy = await failure { try await client.forkMachine("web") }
-                #expect(busy?.code == .conflict && busy?.message == "vm web is being forked already")
+                #expect(busy?.code == .conflict && busy?.message == "vm web is already being forked")
                 let other = await failure { try await client.forkMachine("web", count: 4, requestID: "r") }
                 #expect(other?.code == .conflict && other?.message.contains("request id r") == true)
 
@@ -102,7 +102,7 @@ extension TestServer {
                 for (count, name) in [(2, "shop"), (1, "shop-2"), (nil, "a")] as [(Int?, String)] {
                     let taken = await failure { try await client.forkMachine("a", count: count, as: name) }
                     let which = name == "a" ? "a" : "shop-2"
-                    #expect(taken?.code == .conflict && taken?.message == "vm \(which) exists already")
+                    #expect(taken?.code == .conflict && taken?.message == "vm \(which) already exists")
                     #expect(taken?.remedy?.contains("covey vm rm \(which)") == true)
                 }
                 for (vm, count, name) in [
@@ -146,9 +146,9 @@ extension TestServer {
                 ("paused", .conflict, "vm paused is paused", "covey vm resume paused", { _ in }),
                 ("stopping", .conflict, "vm stopping is stopping", "covey vm wait stopping --for running", { _ in }),
                 ("deleting", .conflict, "vm deleting is being deleted", nil, { $0.deleting = true }),
-                ("other", .unsupported, "machines of the driver firecracker", "--driver qemu", { _ in }),
+                ("other", .unsupported, "the firecracker driver", "--driver qemu", { _ in }),
                 (
-                    "share", .unsupported, "vm share sees /srv", "without --share",
+                    "share", .unsupported, "vm share has the shared directory /srv", "without --share",
                     { $0.shares = [SharedFolder(hostPath: "/srv", path: "/srv")] }
                 ),
                 (

@@ -151,8 +151,8 @@ import Testing
             try validation.check(driver: .cloudHypervisor, accel: .auto, facts: facts)
         }
         #expect(refused?.code == .unsupported)
-        #expect(refused?.message == "cloud-hypervisor cannot run machines here: \(reason)")
-        #expect(refused?.remedy == "leave --driver out, or use one that can: --driver qemu")
+        #expect(refused?.message == "cloud-hypervisor cannot run VMs on this host: \(reason)")
+        #expect(refused?.remedy == "omit --driver, or use an available one: --driver qemu")
         let other = [
             DriverFacts(driver: .qemu, available: false, reason: "it is missing"),
             DriverFacts(driver: .cloudHypervisor, available: true, accelerators: [.kvm]),

@@ -176,7 +176,7 @@ private func machine(
             test.carryNetworks(holders: [PortHolder(port: port, pid: 77, program: "nginx")])
             let error = await failure { try await client.createMachine(machine("web", ports: ["8080:80"])) }
             #expect(error?.code == .conflict)
-            #expect(error?.message == "port 8080/tcp on 127.0.0.1 is held by nginx (pid 77)")
+            #expect(error?.message == "port 8080/tcp on 127.0.0.1 is in use by nginx (pid 77)")
             #expect(try await client.createMachine(machine("web", ports: ["8081:80"])).subject.spec.ports.count == 1)
             let listener = try #require(PublishedPort("8081:80"))
             test.carryNetworks(holders: [port, listener].map { PortHolder(port: $0, pid: 77, program: "nginx") })

@@ -32,7 +32,7 @@ import Testing
                 #expect(try await client.machine(made.metadata.name).spec.runtime == Self.everything)
                 let mistakes: [(String, (inout RuntimeOptions) -> Void)] = [
                     ("user", { $0.user = "" }), ("not absolute", { $0.workingDirectory = "srv" }),
-                    ("host name", { $0.hostname = "a b" }), ("no signal", { $0.stopSignal = "SIGNOPE" }),
+                    ("host name", { $0.hostname = "a b" }), ("unknown signal", { $0.stopSignal = "SIGNOPE" }),
                     ("sysctl", { $0.sysctls = ["../../etc/passwd": "x"] }), ("sysctl", { $0.sysctls = ["vm.x": ""] }),
                     ("/proc", { $0.tmpfs[0].path = "/proc" }), ("two file systems", { $0.tmpfs[0].path = "/scratch/" }),
                     ("option", { $0.tmpfs[0].options = ["bind"] }), ("out of range", { $0.ulimits[0].hard = 0 }),

@@ -53,16 +53,16 @@ import Testing
             }
             #expect(await code([("relative", "/b")])?.code == .invalid)
             #expect(await code([("", "/b")])?.code == .invalid)
-            #expect(await code([("/a", "/")])?.message == "the path \"/\" of shared folder /a is not valid")
+            #expect(await code([("/a", "/")])?.message == "the path \"/\" of shared directory /a is not valid")
             #expect(await code([("/a", "b")])?.code == .invalid)
             #expect(await code([("/a", "/proc/x")])?.code == .invalid)
             #expect(
-                await code([("/a", "/b"), ("/c", "/b/")])?.message == "two things want to be at /b in the machine")
+                await code([("/a", "/b"), ("/c", "/b/")])?.message == "two file systems are mounted at /b")
             #expect(await code([("/a", "/scratch")]) { $0.scratch = ScratchDisk("64M") }?.code == .invalid)
             #expect(await code((0...SharedFolder.limit).map { ("/a", "/b\($0)") })?.code == .invalid)
             let driver = await code([("/a", "/b")]) { $0.driver = .firecracker }
             #expect(driver?.code == .unsupported)
-            #expect(driver?.message == "machines of firecracker cannot see folders of the host")
+            #expect(driver?.message == "the firecracker driver does not support shared directories")
             #expect(driver?.remedy?.contains("qemu") == true && driver?.remedy?.contains("covey cp") == true)
             #expect(try await test.repositories.machines.list(.standard).items.isEmpty)
         }
@@ -84,7 +84,7 @@ import Testing
                     _ = try await machines.create(message, metadata: [CallChain.rightsKey: "0 0"])
                 }
                 #expect(error?.code == .permissionDenied)
-                #expect(error?.message.contains("by its own socket") == true, "\(String(describing: error))")
+                #expect(error?.message.contains("Unix socket") == true, "\(String(describing: error))")
             }
             test.server.beginShutdown()
             try await group.waitForAll()

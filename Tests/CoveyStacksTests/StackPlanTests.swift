@@ -168,7 +168,7 @@ import Testing
         machine.spec.expiresAt = Timestamp(milliseconds: 1)
         let told = Stack.exported("shop", [StackResource(machine)]).notes
         let line = try #require(told.first)
-        for what in ["machine web ", "ssh keys", "time to live", "program's user"] {
+        for what in ["vm web ", "ssh keys", "time to live", "program's user"] {
             #expect(line.contains(what), "\(told)")
         }
     }

@@ -51,7 +51,8 @@ extension [String] {
         for text in self {
             guard let list = PublishedPort.list(text) else {
                 throw CoveyError(
-                    .invalid, "\(field) \"\(text)\" is no published port", remedy: "write it as [BIND:]HOST:GUEST[/udp]"
+                    .invalid, "\(field) \"\(text)\" is not a valid published port",
+                    remedy: "write it as [BIND:]HOST:GUEST[/udp]"
                 )
             }
             ports += list

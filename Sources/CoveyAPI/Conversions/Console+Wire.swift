@@ -34,7 +34,7 @@ extension ConsoleOutput {
             self = .seat(ConsoleSeat(writes: seat.writes, writer: seat.hasWriter ? seat.writer : nil))
         case .data(let data): self = .data([UInt8](data))
         case .caughtUp: self = .caughtUp
-        case nil: throw CoveyError(.invalid, "an output of a console is empty or not known")
+        case nil: throw CoveyError(.invalid, "empty or unknown console output message")
         }
     }
 }

@@ -42,9 +42,9 @@ extension ExecInput {
         case .end: self = .end
         case .resize(let size): self = .resize(try TerminalSize(size))
         case .signal(let number):
-            guard (1...64).contains(number) else { throw CoveyError(.invalid, "there is no signal \(number)") }
+            guard (1...64).contains(number) else { throw CoveyError(.invalid, "unknown signal \(number)") }
             self = .signal(number)
-        case nil: throw CoveyError(.invalid, "an input of an exec is empty or not known")
+        case nil: throw CoveyError(.invalid, "empty or unknown exec input message")
         }
     }
 }
@@ -77,7 +77,7 @@ extension ExecOutput {
         case .caughtUp: self = .caughtUp
         case .exited(let exit):
             self = .exited(ExecExit(code: exit.code, signal: exit.hasSignal ? exit.signal : nil))
-        case nil: throw CoveyError(.invalid, "an output of an exec is empty or not known")
+        case nil: throw CoveyError(.invalid, "empty or unknown exec output message")
         }
     }
 }

@@ -48,7 +48,7 @@ extension ImageSpec.Source {
             self = .upload(name: upload.name, token: upload.token, choices: ImageChoices(upload.choices))
         case .machine(let source):
             guard let id = MachineID(source.machine), let image = ImageID(source.image) else {
-                throw CoveyError(.invalid, "the image's source names no machine")
+                throw CoveyError(.invalid, "the image source does not specify a VM")
             }
             self = .machine(id: id, name: source.name, image: image)
         case .catalog(let entry):
@@ -56,7 +56,7 @@ extension ImageSpec.Source {
         case .registry(let pull): self = .registry(pull: RegistryPull(pull))
         case nil:
             throw CoveyError(
-                .invalid, "the image's source is not given or not known",
+                .invalid, "the image source is missing or unknown",
                 remedy: "use a client and a daemon of the same version")
         }
     }

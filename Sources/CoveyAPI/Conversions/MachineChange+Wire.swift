@@ -55,7 +55,9 @@ extension MachineChange {
         }
         publish = try message.publish.ports("publish")
         for text in message.unpublish {
-            guard let list = HostPort.list(text) else { throw CoveyError(.invalid, "unpublish \"\(text)\" is no port") }
+            guard let list = HostPort.list(text) else {
+                throw CoveyError(.invalid, "unpublish \"\(text)\" is not a valid port")
+            }
             unpublish += list
         }
         if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }

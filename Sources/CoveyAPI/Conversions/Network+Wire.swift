@@ -4,7 +4,7 @@ extension TextCoded {
     /// Reads a text. Errors: ``ErrorCode/invalid`` naming the field.
     package init(wire text: String, _ field: String) throws(CoveyError) {
         guard let value = Self(text) else {
-            throw CoveyError(.invalid, "\(field) \"\(text)\" cannot be read")
+            throw CoveyError(.invalid, "\(field) \"\(text)\" is not valid")
         }
         self = value
     }

@@ -55,7 +55,7 @@ extension Node {
     /// The value of a message.
     package init(_ message: Covey_V1_Node) throws(CoveyError) {
         guard let instance = InstanceID(message.status.instance) else {
-            throw CoveyError(.invalid, "status.instance \"\(message.status.instance)\" is no instance id")
+            throw CoveyError(.invalid, "status.instance \"\(message.status.instance)\" is not a valid instance id")
         }
         self.init(
             metadata: try Metadata(message.metadata),

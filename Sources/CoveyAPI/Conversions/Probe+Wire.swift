@@ -31,7 +31,7 @@ extension Probe {
         case .tcp(let tcp): action = .tcp(port: try Probe.port(tcp.port, field))
         case .http(let http):
             action = .http(port: try Probe.port(http.port, field), path: http.path.isEmpty ? "/" : http.path)
-        case nil: throw CoveyError(.invalid, "\(field) is a probe that tries nothing")
+        case nil: throw CoveyError(.invalid, "probe \(field) has no action")
         }
         self.init(action)
         if message.hasPeriodMilliseconds { periodMilliseconds = message.periodMilliseconds }
@@ -43,7 +43,7 @@ extension Probe {
 
     private static func port(_ number: UInt32, _ field: String) throws(CoveyError) -> UInt16 {
         guard let port = UInt16(exactly: number) else {
-            throw CoveyError(.invalid, "\(field) asks port \(number)", remedy: "ports are 1 to 65535")
+            throw CoveyError(.invalid, "\(field) has the invalid port \(number)", remedy: "use a port from 1 to 65535")
         }
         return port
     }

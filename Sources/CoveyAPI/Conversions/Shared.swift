@@ -13,7 +13,7 @@ extension Timestamp {
     /// Reads an instant; what is finer than a millisecond is dropped.
     package init(_ message: Google_Protobuf_Timestamp) throws(CoveyError) {
         guard (-62_135_596_800...253_402_300_799).contains(message.seconds), (0..<1_000_000_000).contains(message.nanos)
-        else { throw CoveyError(.invalid, "a time is out of range") }
+        else { throw CoveyError(.invalid, "a timestamp is out of range") }
         self.init(milliseconds: message.seconds * 1000 + Int64(message.nanos) / 1_000_000)
     }
 }
@@ -123,7 +123,9 @@ extension Metadata {
 extension Identifier {
     /// Reads an id. Errors: ``ErrorCode/invalid`` for a text that is no UUID.
     package init(wire text: String, _ field: String) throws(CoveyError) {
-        guard let value = Identifier(text) else { throw CoveyError(.invalid, "\(field) \"\(text)\" is no UUID") }
+        guard let value = Identifier(text) else {
+            throw CoveyError(.invalid, "\(field) \"\(text)\" is not a valid UUID")
+        }
         self = value
     }
 }

@@ -27,7 +27,7 @@ extension RestartPolicy {
                 throw CoveyError(.invalid, "restart.limit is negative")
             }
             self = .onFailure(limit: message.hasLimit ? try Int(wire: message.limit, "restart.limit") : nil)
-        case .unspecified: throw CoveyError(.invalid, "restart.mode is not given")
+        case .unspecified: throw CoveyError(.invalid, "restart.mode is required")
         case .UNRECOGNIZED(let value):
             throw CoveyError(
                 .invalid, "restart.mode has the unknown value \(value)",

@@ -21,7 +21,7 @@ extension WireEnumeration {
     /// Reads a value. Errors: ``ErrorCode/invalid`` for one that is unspecified or not known.
     package init(wire: Wire, _ field: String) throws(CoveyError) {
         guard let value = try Self.optional(wire, field) else {
-            throw CoveyError(.invalid, "\(field) is not given")
+            throw CoveyError(.invalid, "\(field) is required")
         }
         self = value
     }

@@ -17,10 +17,10 @@ struct FindingsText {
         let warnings = findings.count { $0.state == .warning }
         let mendable = findings.contains { $0.state != .pass && $0.repair != nil }
         if failures + warnings == 0 {
-            text += "\nall is well\n"
+            text += "\nno problems found\n"
         } else {
             text += "\n\(Self.count(failures, "failure")), \(Self.count(warnings, "warning"))"
-            text += mendable ? "; covey doctor --fix mends some\n" : "\n"
+            text += mendable ? "; covey doctor --fix can repair some\n" : "\n"
         }
         self.text = text
     }

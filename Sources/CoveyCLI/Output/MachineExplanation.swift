@@ -40,7 +40,7 @@ struct MachineExplanation: Encodable {
         name = machine.metadata.name
         phase = status.phase
         let awaited = machine.awaited(images, kernels)
-        reason = awaited.map { "its node waits until \($0) is made" } ?? machine.reason
+        reason = awaited.map { "the node is waiting for \($0) to be ready" } ?? machine.reason
         wanted = spec.wanted
         readyWhen = status.phase == .running && !machine.isReady ? spec.readyWhen : nil
         conditions = status.conditions.filter { $0.state != .yes || !MachineExplanation.wished.contains($0.type) }
@@ -55,17 +55,17 @@ struct MachineExplanation: Encodable {
 
     /// For people: a line for each fact that there is.
     var text: String {
-        var lines = ["\(name) is \(phase.rawValue): \(reason)", "wanted: \(wanted.rawValue)"]
+        var lines = ["\(name) is \(phase.rawValue): \(reason)", "desired: \(wanted.rawValue)"]
         if let readyWhen { lines.append("ready when: \(readyWhen)") }
         for condition in conditions {
             lines.append("\(condition.type) is \(condition.state.rawValue): \(condition.reason): \(condition.message)")
         }
         if let operation {
             let stage = operation.status.stages.last { $0.state == .running }
-            lines.append("under way: \(operation.spec.kind.rawValue)\(stage.map { ", at \($0.name)" } ?? "")")
+            lines.append("in progress: \(operation.spec.kind.rawValue)\(stage.map { ", at \($0.name)" } ?? "")")
         }
         if restarts > 0 || restartsAt != nil {
-            let next = restartsAt.map { ", the next at \($0.inSeconds)" } ?? ""
+            let next = restartsAt.map { ", next at \($0.inSeconds)" } ?? ""
             lines.append("restarts: \(restarts) by policy \(restart)\(next)")
         }
         if let lastError {
@@ -97,17 +97,17 @@ extension VirtualMachine {
     /// Why it is in its phase.
     fileprivate var reason: String {
         switch status.phase {
-        case .pending: "its node has not begun with it"
-        case .scheduled, .preparing: "its node prepares what it needs"
-        case .starting: "its VMM is being started"
+        case .pending: "the node has not started processing it"
+        case .scheduled, .preparing: "the node is preparing its resources"
+        case .starting: "its VMM is starting"
         case .running: isReady ? "it is ready" : "it is not ready yet"
-        case .paused: spec.waitsInPool ? "it waits in its pool" : "its CPUs stand still"
-        case .stopping: "its run is being ended"
+        case .paused: spec.waitsInPool ? "it is idle in its pool" : "its vCPUs are paused"
+        case .stopping: "it is shutting down"
         case .stopped, .failed:
             status.suspended == nil
-                ? status.lastEndSentence ?? "it was not started yet" : "its memory is kept for its next start"
+                ? status.lastEndSentence ?? "it has not been started yet" : "its memory is saved for the next start"
         case .deleting: "it is being deleted"
-        case .unknown: "its node does not know what became of its VMM"
+        case .unknown: "the node cannot determine the state of its VMM"
         }
     }
 
@@ -125,11 +125,11 @@ extension VirtualMachine {
         let name = metadata.name
         switch phase {
         case .pending, .scheduled, .preparing, .starting, .stopping, .deleting:
-            return operation.map { "see how far it is: covey operation watch \($0.metadata.id)" }
-        case .running: return isReady ? nil : "see what it says: covey logs --console \(name)"
+            return operation.map { "follow the progress: covey operation watch \($0.metadata.id)" }
+        case .running: return isReady ? nil : "check the console log: covey logs --console \(name)"
         case .paused, .stopped: return finishedJobRemedy ?? phase.wayToRun(name)
         case .failed: return MachinePhase.stopped.wayToRun(name)
-        case .unknown: return "see what its host says: covey doctor"
+        case .unknown: return "check the host: covey doctor"
         }
     }
 }
@@ -138,9 +138,9 @@ extension MachineSpec {
     /// What is to have come about before the machine counts as ready.
     fileprivate var readyWhen: String {
         switch ready {
-        case .booted: "its VMM runs"
-        case .agent: "the guest agent answers"
-        case .image: "what the image runs is up"
+        case .booted: "its VMM is running"
+        case .agent: "the guest agent responds"
+        case .image: "the image's init or entrypoint has started"
         case .probe: "\(readyProbe?.action.description ?? "its probe") succeeds"
         }
     }

@@ -5,7 +5,7 @@ extension ForkOutcome {
     ///
     /// - Parameter name: The machine's.
     func told(of name: String) -> String {
-        let still = stoodStillMilliseconds.map { "\(name) stood still for \($0) ms" }
+        let still = stoodStillMilliseconds.map { "\(name) was paused for \($0) ms" }
         guard !copies.isEmpty else { return still ?? "\(name) has no copies" }
         let number = copies.count == 1 ? "1 copy" : "\(copies.count) copies"
         let memory =
@@ -22,14 +22,14 @@ extension VirtualMachine {
     var lineage: [String] {
         var lines: [String] = []
         if let origin = spec.origin {
-            let pending = beginsAsCopy ? ", which it has not begun as yet" : ""
+            let pending = beginsAsCopy ? " (pending)" : ""
             lines.append(
                 origin.machine == metadata.id
-                    ? "put back to: snapshot \(origin.template)\(pending)"
+                    ? "restored from: snapshot \(origin.template)\(pending)"
                     : "forked from: \(origin.name) (\(origin.machine))\(pending)")
         }
         if let layers = status.diskLayers {
-            lines.append("its disk stands on \(layers) layer\(layers == 1 ? "" : "s") of forks and snapshots")
+            lines.append("its disk has \(layers) backing layer\(layers == 1 ? "" : "s") from forks and snapshots")
         }
         if let fork = pendingFork {
             lines.append(

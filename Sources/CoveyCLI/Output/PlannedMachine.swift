@@ -22,7 +22,7 @@ struct PlannedMachine: Encodable {
     func show(_ global: GlobalOptions) throws {
         try global.printed.object(self, name: metadata.name)
         if spec.imageID == nil, !global.quiet {
-            Standard.error("covey: image \(spec.image) is not here yet: it is fetched or made first\n")
+            Standard.error("covey: image \(spec.image) is not present and would be pulled or built first\n")
         }
     }
 }

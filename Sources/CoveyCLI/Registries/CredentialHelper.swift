@@ -64,7 +64,7 @@ struct CredentialHelper: Sendable {
             if String(decoding: bytes, as: UTF8.self).hasPrefix("credentials not found") { return nil }
             throw CoveyError(
                 .unavailable, "docker-credential-\(name) failed",
-                remedy: "try it: echo SERVER | docker-credential-\(name) get", retryable: false)
+                remedy: "test it with: echo SERVER | docker-credential-\(name) get", retryable: false)
         }
         guard let answer = try? JSONDecoder().decode(Answer.self, from: Data(bytes)), !answer.secret.isEmpty else {
             return nil
@@ -81,15 +81,15 @@ struct CredentialHelper: Sendable {
                 (48...57).contains(byte) || (65...90).contains(byte) || (97...122).contains(byte)
                     || "-_.".utf8.contains(byte)
             })
-        else { throw CoveyError(.invalid, "\(name) is no credential helper's name") }
+        else { throw CoveyError(.invalid, "\(name) is not a valid credential helper name") }
         let path = ProcessEnvironment["PATH"] ?? "/usr/local/bin:/usr/bin:/bin"
         let folders = folders ?? path.split(separator: ":").map { String($0) }
         for folder in folders where access("\(folder)/docker-credential-\(name)", X_OK) == 0 {
             return "\(folder)/docker-credential-\(name)"
         }
         throw CoveyError(
-            .unavailable, "docker-credential-\(name) is not installed, and the login is kept there",
-            remedy: "install it, or log in anew: covey registry login", retryable: false)
+            .unavailable, "docker-credential-\(name) stores this login but is not installed",
+            remedy: "install it, or log in again: covey registry login", retryable: false)
     }
 
     private func makePipeWith(_ text: String) throws -> FileDescriptor {
@@ -110,7 +110,7 @@ struct CredentialHelper: Sendable {
         }
         guard let ending = try descriptor.reap() else {
             try descriptor.kill()
-            throw CoveyError(.deadline, "docker-credential-\(name) did not end")
+            throw CoveyError(.deadline, "docker-credential-\(name) did not exit")
         }
         return ending
     }

@@ -30,7 +30,8 @@ struct RegistryLogins: Sendable {
         if let named = value("REGISTRY_AUTH_FILE") { return named }
         if let runtime = value("XDG_RUNTIME_DIR") { return "\(runtime)/containers/auth.json" }
         guard let docker else {
-            throw CoveyError(.invalid, "there is no folder for logins", remedy: "set HOME or REGISTRY_AUTH_FILE")
+            throw CoveyError(
+                .invalid, "cannot find a directory for registry credentials", remedy: "set HOME or REGISTRY_AUTH_FILE")
         }
         return docker
     }

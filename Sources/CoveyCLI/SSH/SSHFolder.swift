@@ -20,7 +20,7 @@ struct SSHFolder: Sendable {
     static func home() throws(CoveyError) -> String {
         // Not thread-safe, and called from one.
         guard let account = getpwuid(getuid()), let folder = account.pointee.pw_dir, folder.pointee != 0 else {
-            throw CoveyError(.failure, "this user has no home", remedy: "set XDG_CONFIG_HOME")
+            throw CoveyError(.failure, "the current user has no home directory", remedy: "set XDG_CONFIG_HOME")
         }
         return String(cString: folder)
     }

@@ -62,7 +62,7 @@ struct SSHInstallation: Sendable {
         var target: [CChar] = [0, 0]
         guard readlink(file, &target, 1) < 0 else {
             throw CoveyError(
-                .failure, "\(file) is a link that leads nowhere", remedy: "make the file that it leads to, or remove it"
+                .failure, "\(file) is a dangling symbolic link", remedy: "create its target, or remove the link"
             )
         }
         return file

@@ -16,7 +16,7 @@ struct BundleArchive: Sendable {
         var template = Array("/tmp/covey-bundle-XXXXXX".utf8CString)
         guard let made = mkdtemp(&template) else { throw SystemError("mkdtemp", "/tmp") }
         let folder = String(cString: made)
-        defer { do { try removeTree(folder) } catch { Standard.error("\(folder) stays: \(error)\n") } }
+        defer { do { try removeTree(folder) } catch { Standard.error("cannot remove \(folder): \(error)\n") } }
         let content = "\(folder)/covey-bundle"
         for (name, text) in files {
             try makeFolder(parentFolder("\(content)/\(name)"))

@@ -65,7 +65,7 @@ struct DoctorLook: Sendable {
 
     private static func found(_ answer: Answer) -> [Finding] {
         var findings = [
-            Finding("daemon.answers", .pass, "the daemon answers; node \(answer.node.metadata.name)"),
+            Finding("daemon.answers", .pass, "the daemon is responding; node \(answer.node.metadata.name)"),
             .daemonVersion(answer.version.version, commandLine: CoveyVersion.current),
         ]
         if let kept = answer.kept {

@@ -21,12 +21,12 @@ extension CoveyClient {
                 var times = 0
                 for await _ in caught.signals {
                     times += 1
-                    if times > 1 { throw CoveyError(.cancelled, "interrupted; operation \(id) goes on") }
+                    if times > 1 { throw CoveyError(.cancelled, "interrupted; operation \(id) is still running") }
                     progress.clear()
                     do {
                         _ = try await cancelOperation(id)
                     } catch let error as CoveyError where error.code == .conflict {
-                        throw CoveyError(.cancelled, "interrupted, when nothing could be taken back any more")
+                        throw CoveyError(.cancelled, "interrupted too late to cancel the operation")
                     } catch let error as CoveyError where error.code == .unavailable {
                         throw CoveyError(.cancelled, "interrupted; operation \(id) was not cancelled", cause: error)
                     }
@@ -38,8 +38,8 @@ extension CoveyClient {
                     // The deadline itself: the operation's own end cancels it.
                     try await Task.sleep(for: limit)
                     throw CoveyError(
-                        .deadline, "\(operation.spec.target) was not done within \(limit.text)",
-                        remedy: "it goes on: covey operation watch \(id)")
+                        .deadline, "the operation on \(operation.spec.target) did not finish within \(limit.text)",
+                        remedy: "it is still running: covey operation watch \(id)")
                 }
             }
             defer { group.cancelAll() }

@@ -11,16 +11,18 @@ enum PublicKeys {
         let bytes: [UInt8]
         do throws(SystemError) { bytes = try readFile(path, limit: limit) } catch {
             guard error.isErrno(ENOENT) else { throw error.coveyError }
-            throw CoveyError(.notFound, "there is no file \(path)", remedy: "name one such as ~/.ssh/id_ed25519.pub")
+            throw CoveyError(
+                .notFound, "file \(path) does not exist",
+                remedy: "specify a public key file, such as ~/.ssh/id_ed25519.pub")
         }
         let lines = String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map { String($0) }
         // Of OpenSSH, PEM and PuTTY.
         let isPrivate = lines.contains { $0.hasPrefix("-----BEGIN") || $0.hasPrefix("PuTTY-User-Key-File") }
         guard !isPrivate else {
-            throw CoveyError(.invalid, "\(path) is a private key", remedy: "give the public one: \(path).pub")
+            throw CoveyError(.invalid, "\(path) is a private key", remedy: "use the public key: \(path).pub")
         }
         let keys = lines.filter { !$0.hasPrefix("#") && $0.contains { !$0.isWhitespace } }
-        guard !keys.isEmpty else { throw CoveyError(.invalid, "\(path) holds no key") }
+        guard !keys.isEmpty else { throw CoveyError(.invalid, "\(path) contains no key") }
         return keys
     }
 }

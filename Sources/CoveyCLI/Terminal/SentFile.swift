@@ -12,15 +12,15 @@ final class SentFile: Sendable {
     /// Opens a regular file. Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid`` for anything but a file.
     ///
     /// - Parameter remedy: What can be named instead.
-    init(_ path: String, remedy: String = "name debian, a .deb, a bzImage or an ELF file") throws {
+    init(_ path: String, remedy: String = "specify debian, a .deb, a bzImage or an ELF file") throws {
         do {
             file = try openFile(path, [.readOnly, .nonBlocking])
         } catch {
             guard error.isErrno(ENOENT) else { throw error.coveyError }
-            throw CoveyError(.notFound, "there is no file \(path)", remedy: remedy)
+            throw CoveyError(.notFound, "file \(path) does not exist", remedy: remedy)
         }
         guard try FileFacts(descriptor: file.raw).kind == .file else {
-            throw CoveyError(.invalid, "\(path) is no file", remedy: remedy)
+            throw CoveyError(.invalid, "\(path) is not a regular file", remedy: remedy)
         }
     }
 

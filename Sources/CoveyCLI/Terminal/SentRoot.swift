@@ -25,7 +25,7 @@ final class SentRoot: Sendable {
         } else {
             guard errno == ENOENT else { throw SystemError("realpath", path).coveyError }
             throw CoveyError(
-                .notFound, "there is no file or folder \(path)", remedy: "name an ext4, qcow2 or tar file, or a folder")
+                .notFound, "\(path) does not exist", remedy: "specify an ext4, qcow2 or tar file, or a directory")
         }
         name = absolute.split(separator: "/").last.map { String($0) } ?? "root"
         do {
@@ -86,7 +86,7 @@ private final class SparseFile: Sendable {
         let got = try bytes.withUnsafeMutableBytes { buffer in
             try check("pread", path) { pread(file.raw, buffer.baseAddress, buffer.count, off_t(start)) }
         }
-        guard got > 0 else { throw CoveyError(.conflict, "\(path) changed while it was read") }
+        guard got > 0 else { throw CoveyError(.conflict, "\(path) changed while it was being read") }
         return .bytes(Array(bytes.prefix(got)))
     }
 }

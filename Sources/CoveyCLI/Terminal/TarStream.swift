@@ -25,7 +25,9 @@ final class TarStream: Sendable {
             state = Mutex(State(waiting: try listFolder(folder).reversed().map { ($0, "\(folder)/\($0)") }))
         } catch {
             guard error.isErrno(ENOENT) || error.isErrno(ENOTDIR) else { throw error.coveyError }
-            throw CoveyError(.notFound, "there is no folder \(folder)", remedy: "name one such as /lib/modules/VERSION")
+            throw CoveyError(
+                .notFound, "directory \(folder) does not exist",
+                remedy: "specify a directory such as /lib/modules/VERSION")
         }
     }
 
@@ -36,7 +38,7 @@ final class TarStream: Sendable {
         for path in files.reversed() {
             let name = path.split(separator: "/").last.map { String($0) } ?? path
             guard !waiting.contains(where: { $0.name == name }) else {
-                throw CoveyError(.invalid, "two of the files are called \(name)", remedy: "give each once")
+                throw CoveyError(.invalid, "two files are named \(name)", remedy: "specify each file once")
             }
             // Says what is wrong before anything is sent.
             _ = try SentFile(path)
@@ -49,7 +51,7 @@ final class TarStream: Sendable {
     func next() async throws -> [UInt8]? {
         if let (file, left, size) = state.withLock({ $0.open }) {
             guard let bytes = try await file.next(), Int64(bytes.count) <= left else {
-                throw CoveyError(.conflict, "a file below \(root) changed while it was read")
+                throw CoveyError(.conflict, "a file under \(root) changed while it was being read")
             }
             let rest = left - Int64(bytes.count)
             state.withLock { $0.open = rest > 0 ? (file, rest, size) : nil }

@@ -27,7 +27,7 @@ struct Forwarding: Sendable {
             switch error.errno {
             case EADDRINUSE:
                 throw CoveyError(
-                    .conflict, "port \(rule.local) is in use", remedy: "name another, or 0 for any that is free")
+                    .conflict, "port \(rule.local) is in use", remedy: "use another port, or 0 for any free port")
             case EADDRNOTAVAIL: throw CoveyError(.invalid, "this host has no address \(rule.local.address)")
             default: throw error.coveyError
             }

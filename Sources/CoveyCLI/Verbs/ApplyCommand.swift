@@ -8,10 +8,10 @@ internal import Glibc
 /// `covey apply`.
 struct ApplyCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "apply", abstract: "Make networks, volumes, images and machines as a file declares them.",
+        commandName: "apply", abstract: "Create or update networks, volumes, images and VMs from a stack file.",
         discussion: """
-            What is as declared is kept, what differs is changed, and what a machine does not declare is left alone. \
-            A second run goes on where one failed.
+            Missing resources are created and differing ones are updated. Settings that the file omits are left \
+            unchanged. After a failure, run the command again to continue.
 
               stack: shop
               networks:
@@ -34,23 +34,23 @@ struct ApplyCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .shortAndLong, help: "The file; - is standard input.")
+    @Option(name: .shortAndLong, help: "Stack file, or - for standard input.")
     var file: String?
 
-    @Flag(name: .customLong("dry-run"), help: "Only print what would be done.")
+    @Flag(name: .customLong("dry-run"), help: "Print the plan without applying it.")
     var dryRun = false
 
-    @Flag(help: "Remove machines and networks that this stack made and does not declare any more; volumes stay.")
+    @Flag(help: "Delete this stack's VMs and networks that the file no longer declares. Volumes are kept.")
     var prune = false
 
-    @Flag(help: "Make a machine anew where a field cannot change; what its disk holds is lost.")
+    @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk is lost.")
     var replace = false
 
-    @Flag(help: "Print the JSON Schema of the file, for editors.")
+    @Flag(help: "Print the JSON Schema for stack files.")
     var schema = false
 
     func validate() throws {
-        if schema == (file != nil) { throw ValidationError("say -f FILE, or --schema alone") }
+        if schema == (file != nil) { throw ValidationError("specify either -f FILE or --schema") }
     }
 
     func perform() async throws -> Int32 {
@@ -74,7 +74,7 @@ struct ApplyCommand: Verb {
                 let waiting = try await application.carryOut(step, dryRun: dryRun)
                 if waiting.isEmpty || global.quiet { continue }
                 let fields = waiting.map(\.field).joined(separator: ", ")
-                Standard.error("note: \(fields) of \(step.resource.name): at its next start\n")
+                Standard.error("note: \(fields) of \(step.resource.name) will change at its next start\n")
             }
             try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
             return 0
@@ -86,7 +86,8 @@ struct ApplyCommand: Verb {
             do {
                 return try readFile(file == "-" ? "/dev/stdin" : file, limit: 4 << 20)
             } catch let error as SystemError where error.isErrno(ENOENT) {
-                throw CoveyError(.notFound, "there is no file \(file)", remedy: "name a stack's file, or - for stdin")
+                throw CoveyError(
+                    .notFound, "file \(file) does not exist", remedy: "specify a stack file, or - for standard input")
             }
         }
         return try InputText.decode(bytes, path: file)

@@ -6,12 +6,14 @@ internal import Glibc
 /// `covey attach`.
 struct AttachCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "attach", abstract: "Connect to a program that runs in a machine.",
+        commandName: "attach", abstract: "Attach to a process running in a VM.",
         discussion: """
-            What was kept of its output comes first; a program with a terminal is asked to draw anew. Several clients may \
-            be attached to one: all see it, all may type, and its window is that of who came or changed last.
+            Buffered output is printed first, and a process with a terminal is asked to redraw. Several clients can \
+            attach at once and share input and output. The window size follows the client that attached or resized \
+            last.
 
-            Leaving it lets it run on: the detach keys, a second Ctrl-C where it has no terminal, or SIGHUP.
+            To detach and leave the process running, press the detach keys, press Ctrl-C twice (without a terminal), \
+            or send SIGHUP.
 
             Example: covey attach web/01a20032
             """)
@@ -21,10 +23,10 @@ struct AttachCommand: Verb {
     @Flag(name: .customLong("no-stdin"), help: "Do not send standard input.")
     var noStandardInput = false
 
-    @Option(name: .customLong("detach-keys"), help: "What leaves a program with a terminal running.")
+    @Option(name: .customLong("detach-keys"), help: "Key sequence that detaches from a terminal session.")
     var detachKeys = DetachKeys.usual
 
-    @Argument(help: "The machine, or VM/EXEC for a program of exec.")
+    @Argument(help: "The VM, or VM/EXEC for a process started by exec.")
     var target: ExecReference
 
     func exitCode(of error: CoveyError) -> Int32 { error.relayExitCode }
@@ -75,8 +77,8 @@ extension CoveyClient {
         }
         guard fitting.count == 1 else {
             throw CoveyError(
-                .conflict, "\(fitting.count) programs of vm \(machine) are called \(text)",
-                remedy: "write more of the id: covey exec ls \(machine)")
+                .conflict, "\(fitting.count) processes in vm \(machine) match \(text)",
+                remedy: "use a longer id: covey exec ls \(machine)")
         }
         return record
     }
@@ -91,11 +93,11 @@ extension CoveyClient {
             case .pending, .scheduled, .running, .paused, .unknown: return nil
             case .preparing, .starting, .stopping, .stopped, .failed, .deleting:
                 return CoveyError(
-                    .unavailable, "vm \(name) has ended, and the program with it",
-                    remedy: "covey vm inspect \(name) tells why", cause: machine.status.lastError)
+                    .unavailable, "vm \(name) stopped while the process was running",
+                    remedy: "for details: covey vm inspect \(name)", cause: machine.status.lastError)
             }
         } catch let error as CoveyError where error.code == .notFound {
-            return CoveyError(.unavailable, "vm \(name) was removed, and the program with it")
+            return CoveyError(.unavailable, "vm \(name) was removed while the process was running")
         }
     }
 }
@@ -112,7 +114,7 @@ extension ProgramRelay.End {
         case .gaveUp: return ErrorCode.cancelled.exitCode
         case .left(let byKeys):
             let name = exec == ExecRecord.main ? machine : "\(machine)/\(exec)"
-            Standard.error("\ncovey: it goes on; come back with: covey attach \(name)\n")
+            Standard.error("\ncovey: detached; reattach with: covey attach \(name)\n")
             return byKeys ? 0 : ErrorCode.cancelled.exitCode
         }
     }

@@ -16,15 +16,15 @@ extension [Column<CatalogEntry>] {
 /// `covey image catalog`.
 struct ImageCatalogCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "catalog", abstract: "List the images and bundles that the daemon's catalogs offer.",
+        commandName: "catalog", abstract: "List the images and bundles in the configured catalogs.",
         discussion: "Example: covey image catalog")
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Also catalogs without a key, or over plain HTTP.")
+    @Flag(help: "Include unsigned and plain HTTP catalogs.")
     var insecure = false
 
-    @Argument(help: "The catalog; all where it is left out.")
+    @Argument(help: "Catalog to list (default: all).")
     var catalog: String?
 
     func perform() async throws -> Int32 {
@@ -39,15 +39,15 @@ struct ImageCatalogCommand: Verb {
 /// `covey kernel catalog`.
 struct KernelCatalogCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "catalog", abstract: "List the kernels that the daemon's catalogs offer.",
+        commandName: "catalog", abstract: "List the kernels in the configured catalogs.",
         discussion: "Example: covey kernel catalog")
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Also catalogs without a key, or over plain HTTP.")
+    @Flag(help: "Include unsigned and plain HTTP catalogs.")
     var insecure = false
 
-    @Argument(help: "The catalog; all where it is left out.")
+    @Argument(help: "Catalog to list (default: all).")
     var catalog: String?
 
     func perform() async throws -> Int32 {
@@ -62,26 +62,26 @@ struct KernelCatalogCommand: Verb {
 /// `covey kernel pull`.
 struct KernelPullCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "pull", abstract: "Fetch a kernel from a catalog.",
+        commandName: "pull", abstract: "Pull a kernel from a catalog.",
         discussion: """
-            NAME alone is that of the first catalog that has it. The newest kernel is the default, unless --no-default is \
-            given.
+            A NAME without a catalog is taken from the first catalog that lists it. The new kernel becomes the default \
+            unless --no-default is given.
 
             Example: covey kernel pull acme/6.12.9-cloud
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .customLong("name"), help: "Its name; the entry's where it is left out.")
+    @Option(name: .customLong("name"), help: "Local name of the kernel (default: its name in the catalog).")
     var kernelName: String?
 
-    @Flag(inversion: .prefixedNo, help: "Make it the kernel of machines that name none.")
+    @Flag(inversion: .prefixedNo, help: "Make it the default kernel.")
     var `default` = true
 
-    @Flag(help: "Also from a catalog without a key, or over plain HTTP.")
+    @Flag(help: "Allow unsigned and plain HTTP catalogs.")
     var insecure = false
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
     @Argument(help: "CATALOG/NAME or NAME.")

@@ -17,12 +17,12 @@ enum Shell: String, ExpressibleByArgument, CaseIterable, Sendable {
 /// `covey completion`.
 struct CompletionCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "completion", abstract: "Print the completions of a shell.",
+        commandName: "completion", abstract: "Print a shell completion script.",
         discussion: "Example: covey completion bash > /etc/bash_completion.d/covey")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "bash, zsh or fish.")
+    @Argument(help: "The shell.")
     var shell: Shell
 
     func perform() async throws -> Int32 {

@@ -5,24 +5,25 @@ internal import CoveyModel
 /// `covey config`.
 struct ConfigCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "config", abstract: "The daemon's configuration.", discussion: "Example: covey config show",
+        commandName: "config", abstract: "Inspect the daemon's configuration.",
+        discussion: "Example: covey config show",
         subcommands: [ConfigShowCommand.self])
 }
 
 /// `covey config show`.
 struct ConfigShowCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "show", abstract: "Print each setting and where its value comes from; needs no daemon.",
+        commandName: "show", abstract: "Show each setting's value and source. Works without the daemon.",
         discussion: """
-            APPLIES says when a change takes effect: `reload` once the daemon is told to read its configuration again
-            (systemctl reload covey, or SIGHUP), `restart` when it is started again; `covey doctor` says which wait.
+            APPLIES shows when a change takes effect: on `reload` (systemctl reload covey, or SIGHUP) or on `restart` \
+            of the daemon. `covey doctor` lists changes that are waiting for a restart.
 
             Example: covey config show --root /srv/covey
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The daemon's root folder (COVEY_ROOT).", completion: .directory)
+    @Option(help: "The daemon's root directory (COVEY_ROOT).", completion: .directory)
     var root: String?
 
     @Option(help: "The configuration file (COVEY_CONFIG).", completion: .file())

@@ -8,35 +8,35 @@ internal import Synchronization
 /// `covey console`.
 struct ConsoleCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "console", abstract: "Work at a machine's serial console.",
+        commandName: "console", abstract: "Attach to a VM's serial console.",
         discussion: """
-            It needs nothing of the machine: it works while the machine boots, and without an agent in it. Any number of \
-            clients look on, and one writes: who comes first, or takes it with --take. The escape key leaves.
+            The console works during boot and does not need the guest agent. Any number of clients can watch, but only \
+            one has write access: the first to attach, or the last to use --take. Press the escape key to detach.
 
-            Without a terminal as standard input it prints what is there and what comes, and sends standard input.
+            If standard input is not a terminal, the command streams the console's output and forwards standard input.
 
             Example: covey console web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .customLong("read-only"), help: "Look on.")
+    @Flag(name: .customLong("read-only"), help: "Attach without write access.")
     var readOnly = false
 
-    @Flag(help: "Write, in place of who does now.")
+    @Flag(help: "Take write access from the current writer.")
     var take = false
 
-    @Option(help: "The key that leaves.")
+    @Option(help: "Key that detaches from the console.")
     var escape = DetachKeys.escape
 
-    @Option(help: "How much of what was said before comes first, such as 64K.")
+    @Option(help: "Amount of earlier output to replay, such as 64K.")
     var recent: ByteCount?
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func validate() throws {
-        if readOnly && take { throw ValidationError("--read-only goes without --take") }
+        if readOnly && take { throw ValidationError("--read-only cannot be used with --take") }
     }
 
     func perform() async throws -> Int32 {
@@ -45,12 +45,12 @@ struct ConsoleCommand: Verb {
             // Says at once that there is no such machine, before the terminal is taken.
             let machine = try await client.machine(vm).metadata.name
             guard Standard.isTerminal(STDIN_FILENO) else { return try await plain(client, streams) }
-            Standard.error("covey: the console of \(machine); \(escape.text) leaves it\n")
+            Standard.error("covey: attached to the console of \(machine); press \(escape.text) to detach\n")
             let session = try TerminalSession(escape, streams)
             do {
                 let code = try await raw(client, session)
                 session.end(undoing: true)
-                if code == nil { Standard.error("\ncovey: \(machine) has ended\n") } else { Standard.error("\n") }
+                if code == nil { Standard.error("\ncovey: \(machine) has stopped\n") } else { Standard.error("\n") }
                 return code ?? 0
             } catch {
                 session.end(undoing: true)
@@ -116,12 +116,12 @@ struct ConsoleCommand: Verb {
 
     /// What is said of who writes; the first time only where it is not this client.
     private func told(_ seat: ConsoleSeat, isFirst: Bool) -> String {
-        if seat.writes { return isFirst ? "" : "\r\ncovey: you write now\r\n" }
+        if seat.writes { return isFirst ? "" : "\r\ncovey: you have write access\r\n" }
         if readOnly { return "" }
         guard let writer = seat.writer else {
-            return "\r\ncovey: nobody writes now; covey console --take \(vm) does\r\n"
+            return "\r\ncovey: the writer has detached; get write access with covey console --take \(vm)\r\n"
         }
-        return "\r\ncovey: \(TerminalText.line(writer)) writes; you look on (--take takes it over)\r\n"
+        return "\r\ncovey: read-only: \(TerminalText.line(writer)) has write access (use --take to take over)\r\n"
     }
 
     /// Without a terminal.
@@ -137,7 +137,7 @@ struct ConsoleCommand: Verb {
                     switch output {
                     case .seat(let seat):
                         if !seat.writes, !readOnly, let writer = seat.writer {
-                            Standard.error("covey: \(writer) writes; you look on (--take takes it over)\n")
+                            Standard.error("covey: read-only: \(writer) has write access (use --take to take over)\n")
                         }
                     case .data(let bytes): try await streams.write(STDOUT_FILENO, bytes)
                     case .caughtUp: break

@@ -6,40 +6,41 @@ internal import Glibc
 /// `covey cp`.
 struct CopyCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "cp", abstract: "Copy files and folders into machines, out of them and between them.",
+        commandName: "cp", abstract: "Copy files and directories to, from and between VMs.",
         discussion: """
-            A place is a path of this host or VM:PATH; - is a tar archive on standard input or output. A folder goes into \
-            a folder that exists, or becomes the one that does not; /. behind its name means its content. A file is \
-            put in place whole or not at all. A stopped VM stays stopped, and its command does not run.
+            Source and destination are a local path, VM:PATH, or - for a tar archive on standard input or output. A \
+            directory is copied into the destination if that exists, and as the destination otherwise; append /. to \
+            copy only its contents. Each file is written atomically. A stopped VM stays stopped, and its command does \
+            not run.
 
             Example: covey cp ./site web:/srv
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Keep owners, set-uid bits, whole times and all attributes.")
+    @Flag(name: .shortAndLong, help: "Preserve owners, setuid bits, exact timestamps and all attributes.")
     var archive = false
 
-    @Flag(name: [.customShort("L"), .long], help: "Follow a source that is a symbolic link.")
+    @Flag(name: [.customShort("L"), .long], help: "Follow the source if it is a symbolic link.")
     var followLink = false
 
-    @Option(name: .shortAndLong, help: "Who reads and writes in the machine, as NAME, UID, NAME:GROUP or UID:GID.")
+    @Option(name: .shortAndLong, help: "User that reads and writes in the VM: NAME, UID, NAME:GROUP or UID:GID.")
     var user: String?
 
-    @Argument(help: "What is copied: a path, VM:PATH or -.")
+    @Argument(help: "Source: a path, VM:PATH or -.")
     var source: CopyPlace
 
-    @Argument(help: "Where to: a path, VM:PATH or -.")
+    @Argument(help: "Destination: a path, VM:PATH or -.")
     var destination: CopyPlace
 
     func validate() throws {
         switch (source, destination) {
         case (.host, .host), (.stream, .stream), (.host, .stream), (.stream, .host):
-            throw ValidationError("one of the two is a place in a machine, written as VM:PATH")
+            throw ValidationError("the source or the destination must be VM:PATH")
         case (.machine, _), (_, .machine): break
         }
         if case .machine = destination, archive && user != nil {
-            throw ValidationError("--archive keeps the owners, and --user gives all to one")
+            throw ValidationError("--archive preserves owners and cannot be used with --user")
         }
     }
 

@@ -6,9 +6,9 @@ internal import CoveySystem
 /// `covey doctor`.
 struct DoctorCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "doctor", abstract: "Say what the host can do, what is wrong, and what was left behind.",
+        commandName: "doctor", abstract: "Check the host and the daemon for problems and leaked resources.",
         discussion: """
-            Works with the daemon dead, too; the exit code is 1 where something fails. As root it sees more.
+            Works without the daemon. Some checks need root. Exits with 1 if a check fails.
 
             Example: covey doctor --fix
             """)
@@ -16,24 +16,24 @@ struct DoctorCommand: Verb {
     @OptionGroup var global: GlobalOptions
 
     @Option(
-        help: "The daemon's root folder (COVEY_ROOT); else the one of the daemon that answers.", completion: .directory)
+        help: "The daemon's root directory (COVEY_ROOT; default: that of the running daemon).", completion: .directory)
     var root: String?
 
     @Option(help: "The daemon's configuration file (COVEY_CONFIG).", completion: .file())
     var config: String?
 
-    @Flag(help: "Mend what can be mended without harm.")
+    @Flag(help: "Repair the problems that are safe to repair.")
     var fix = false
 
-    @Flag(help: "List what no record accounts for; it is left alone until it is purged.")
+    @Flag(help: "List leaked resources, which belong to no record. They are kept until purged.")
     var leaks = false
 
-    @Option(help: "Remove one of the leaks.")
+    @Option(help: "Delete the leaked resource with this id.")
     var purge: String?
 
     func validate() throws {
-        if purge != nil && !leaks { throw ValidationError("--purge goes with --leaks") }
-        if fix && leaks { throw ValidationError("--fix and --leaks are two things") }
+        if purge != nil && !leaks { throw ValidationError("--purge requires --leaks") }
+        if fix && leaks { throw ValidationError("--fix cannot be used with --leaks") }
     }
 
     func perform() async throws -> Int32 {
@@ -59,7 +59,7 @@ struct DoctorCommand: Verb {
         ]
         let leaks = try await client.leaks()
         if leaks.isEmpty && global.printed.format == .table {
-            Standard.output("nothing was left behind\n")
+            Standard.output("no leaked resources\n")
         } else {
             try global.printed.list(leaks, columns) { $0.id }
         }

@@ -9,25 +9,25 @@ extension EventReason: ExpressibleByArgument {}
 /// `covey events`.
 struct EventsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "events", abstract: "What happened, of the last 24 hours.",
+        commandName: "events", abstract: "Show events from the last 24 hours.",
         discussion: """
-            Repetitions of the same are one event with a count. With -f and -o json each event is one object.
+            Repeated events are merged and counted. With -f and -o json, each event is a separate object.
 
             Example: covey events -f --vm web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Go on with what comes.")
+    @Flag(name: .shortAndLong, help: "Follow new output.")
     var follow = false
 
-    @Option(help: "Nothing older than this, such as 10m.")
+    @Option(help: "Show only entries newer than this duration, such as 10m.")
     var since: DurationArgument?
 
-    @Option(help: "Of this machine only.")
+    @Option(help: "Show only this VM's events.")
     var vm: String?
 
-    @Option(help: "For this reason only, such as crashed (repeat).")
+    @Option(help: "Show only events with this reason, such as crashed. Repeatable.")
     var reason: [EventReason] = []
 
     private static var columns: [Column<Event>] {

@@ -7,22 +7,22 @@ struct ExecCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "exec", abstract: "Run a command in a running VM.",
         discussion: """
-            Its exit code is passed on. With -t it is a session that outlives this client: the detach keys leave it, and \
-            covey attach VM/EXEC comes back. `exec ls VM` lists the programs that were started in a machine, \
-            `exec kill VM/EXEC` ends one.
+            Exits with the command's exit code. With -t, the session outlives the client: detach with the detach keys, \
+            and reattach with covey attach VM/EXEC. `exec ls VM` lists a VM's exec processes, and `exec kill VM/EXEC` \
+            signals one.
 
             Example: covey exec -it web /bin/sh
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Send standard input.")
+    @Flag(name: .shortAndLong, help: "Forward standard input.")
     var interactive = false
 
-    @Flag(name: .shortAndLong, help: "Give the program a terminal.")
+    @Flag(name: .shortAndLong, help: "Allocate a terminal.")
     var tty = false
 
-    @Flag(name: .shortAndLong, help: "Print its id and leave it running.")
+    @Flag(name: .shortAndLong, help: "Run in the background and print the exec id.")
     var detach = false
 
     @Option(name: .shortAndLong, help: "The user, as NAME, UID, NAME:GROUP or UID:GID.")
@@ -33,17 +33,17 @@ struct ExecCommand: Verb {
     @Option(name: .shortAndLong, help: "The working directory.")
     var workdir: String?
 
-    @Option(name: .customLong("detach-keys"), help: "What leaves a program with a terminal running.")
+    @Option(name: .customLong("detach-keys"), help: "Key sequence that detaches from a terminal session.")
     var detachKeys = DetachKeys.usual
 
     @Option(
-        name: .shortAndLong, help: "The signal of kill, such as KILL; what ends such a program where it is left out.")
+        name: .shortAndLong, help: "Signal for exec kill, such as KILL (default: HUP with a terminal, else TERM).")
     var signal: SignalArgument?
 
-    @Argument(help: "The machine, or ls or kill.")
+    @Argument(help: "The VM, or ls or kill.")
     var vm: String
 
-    @Argument(help: "After ls the machine, after kill the program as VM/EXEC.")
+    @Argument(help: "The VM after ls, or VM/EXEC after kill.")
     var listed: String?
 
     @Argument(parsing: .postTerminator, help: "The command and its arguments; -- is optional.")
@@ -56,15 +56,17 @@ struct ExecCommand: Verb {
     func validate() throws {
         if let listed {
             guard ["ls", "kill"].contains(vm), command.isEmpty else {
-                throw ValidationError("unexpected \"\(listed)\": write the program behind --")
+                throw ValidationError("unexpected argument \"\(listed)\": put the command after --")
             }
         } else if command.isEmpty {
             throw ValidationError("no command to run; for a shell: covey exec -it \(vm) sh")
         }
         if listed != nil, vm == "kill", listed.flatMap({ ExecReference(argument: $0)?.exec }) == nil {
-            throw ValidationError("which program? write VM/EXEC")
+            throw ValidationError("specify the process as VM/EXEC")
         }
-        if signal != nil, listed == nil || vm != "kill" { throw ValidationError("--signal goes with kill") }
+        if signal != nil, listed == nil || vm != "kill" {
+            throw ValidationError("--signal is only valid with exec kill")
+        }
     }
 
     func perform() async throws -> Int32 {

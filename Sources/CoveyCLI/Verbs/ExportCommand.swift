@@ -6,19 +6,19 @@ internal import CoveyStacks
 /// `covey export`.
 struct ExportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Print what exists as a file for covey apply.",
+        commandName: "export", abstract: "Print existing resources as a stack file for covey apply.",
         discussion: """
-            What the daemon chose by itself (kernels, MAC addresses) and what disks hold are left out.
+            Disk contents and values chosen by the daemon (kernels, MAC addresses) are omitted.
 
             Example: covey export --stack shop > stack.yaml
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Only what this stack made; without it everything.")
+    @Option(help: "Export only this stack's resources (default: all).")
     var stack: String?
 
-    @Option(help: "The stack's name in the file; that of --stack, else exported.")
+    @Option(help: "Stack name to write (default: the value of --stack, else exported).")
     var name: String?
 
     func perform() async throws -> Int32 {
@@ -29,8 +29,8 @@ struct ExportCommand: Verb {
             let resources = all.filter { stack == nil || $0.stack == stack || $0.kind == .images }
             guard stack == nil || resources.contains(where: { $0.kind != .images }) else {
                 throw CoveyError(
-                    .notFound, "there is no stack \(stack ?? "")",
-                    remedy: "covey vm ls -l \(Stack.label)=NAME shows the machines of one")
+                    .notFound, "stack \(stack ?? "") does not exist",
+                    remedy: "list a stack's VMs with covey vm ls -l \(Stack.label)=NAME")
             }
             let (made, notes) = Stack.exported(chosen, resources)
             Standard.output(try made.text())

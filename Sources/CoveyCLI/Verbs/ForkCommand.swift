@@ -5,35 +5,35 @@ internal import CoveyModel
 /// `covey fork`, which is `covey vm fork` too.
 struct ForkCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "fork", abstract: "Make copies of a machine that runs, which go on running from where it is.",
+        commandName: "fork", abstract: "Fork a running VM into running copies.",
         discussion: """
-            The copies share its memory and its disk until they change them, and have names, addresses, host keys, a \
-            machine id and random numbers of their own. The machine itself stands still for a moment and goes on, with its \
-            connections. In each copy the programs in /etc/covey/fork.d run first.
+            The copies share the VM's memory and disk copy-on-write. Each gets its own name, addresses, SSH host keys, \
+            machine ID and random seed, and first runs the hooks in /etc/covey/fork.d. The source VM is paused briefly \
+            and keeps its connections and published ports.
 
-            Without --name the copies of web are web-1, web-2 and so on, as far as those names are free; with --name \
-            shop one copy is shop, and several are shop-1, shop-2 and so on. Ports of the host stay with the machine.
+            Copies of web are named web-1, web-2 and so on, skipping names in use. With --name shop, a single copy is \
+            named shop, and several are shop-1, shop-2 and so on.
 
             Example: covey fork web --count 3
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How many copies, 1 to \(ForkRequest.mostCopies).")
+    @Option(help: "Number of copies, 1 to \(ForkRequest.mostCopies).")
     var count: Int?
 
-    @Option(help: "The copy's name, or what the names of several begin with.")
+    @Option(help: "Name of the copy, or name prefix for several.")
     var name: String?
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Argument(help: "The machine, which runs.")
+    @Argument(help: "The running VM.")
     var vm: String
 
     func validate() throws {
         if let count, !(1...ForkRequest.mostCopies).contains(count) {
-            throw ValidationError("--count is 1 to \(ForkRequest.mostCopies)")
+            throw ValidationError("--count must be 1 to \(ForkRequest.mostCopies)")
         }
     }
 
@@ -48,8 +48,8 @@ struct ForkCommand: Verb {
             }
             guard let made = try await client.madeFork(asked) else {
                 throw CoveyError(
-                    .conflict, "vm \(vm) was forked again before the copies could be told",
-                    remedy: "covey vm ls lists them")
+                    .conflict, "vm \(vm) was forked again before the result could be read",
+                    remedy: "list the copies with covey vm ls")
             }
             try show(made, asked)
             return 0
@@ -69,7 +69,7 @@ struct ForkCommand: Verb {
     private func show(_ made: MadeFork, _ asked: AskedFork) throws {
         try global.printed.mutated(made.copies) { $0.metadata.name }
         guard !global.quiet else { return }
-        for sentence in asked.left { Standard.error("covey: left out: \(sentence)\n") }
+        for sentence in asked.left { Standard.error("covey: not copied: \(sentence)\n") }
         Standard.error("covey: \(made.outcome.told(of: asked.mutation.subject.metadata.name))\n")
     }
 }

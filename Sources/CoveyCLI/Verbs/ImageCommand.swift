@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey image`.
 struct ImageCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "image", abstract: "Images.", discussion: "Example: covey image ls",
+        commandName: "image", abstract: "Manage images.", discussion: "Example: covey image ls",
         subcommands: [
             ImageListCommand.self, ImagePullCommand.self, ImageBuildCommand.self, ImageInspectCommand.self,
             ImageHistoryCommand.self, ImageExportCommand.self, ImageImportCommand.self,
@@ -45,26 +45,26 @@ struct ImageBuildCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "build", abstract: "Build an image from a Debian suite.",
         discussion: """
-            Root logs in with the keys of --ssh-key, where openssh-server is among the packages.
+            If openssh-server is among the packages, root can log in with the keys from --ssh-key.
 
             Example: covey image build debian:bookworm --name base --package openssh-server --ssh-key ~/.ssh/id.pub
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Its name; the source where it is left out.")
+    @Option(help: "Image name (default: the source).")
     var name: String?
 
-    @Option(name: .customLong("package"), help: "A further package. Repeatable.")
+    @Option(name: .customLong("package"), help: "Additional package to install. Repeatable.")
     var packages: [String] = []
 
-    @Option(help: "The mirror; the host's own where it is left out.")
+    @Option(help: "Debian mirror (default: the host's).")
     var mirror: String?
 
-    @Option(name: .customLong("ssh-key"), help: "A file of public keys that root logs in with. Repeatable.")
+    @Option(name: .customLong("ssh-key"), help: "File of SSH public keys to authorize for root. Repeatable.")
     var keys: [String] = []
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
     @Argument(help: "debian, debian:SUITE or busybox.")
@@ -87,7 +87,7 @@ struct ImageBuildCommand: Verb {
         try options.check()
         if source == "busybox" {
             guard options == DebianOptions() else {
-                throw ValidationError("busybox is built in: it takes no --package, --mirror or --ssh-key")
+                throw ValidationError("busybox is built in and does not accept --package, --mirror or --ssh-key")
             }
             return .builtIn
         }
@@ -105,7 +105,7 @@ struct ImageBuildCommand: Verb {
 /// `covey image inspect`.
 struct ImageInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of an image.",
+        commandName: "inspect", abstract: "Show the details of an image.",
         discussion: "Example: covey image inspect debian")
 
     @OptionGroup var global: GlobalOptions

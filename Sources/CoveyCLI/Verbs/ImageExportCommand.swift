@@ -7,9 +7,9 @@ internal import Glibc
 /// `covey image export`.
 struct ImageExportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Write an image of layers to a file, as an OCI archive.",
+        commandName: "export", abstract: "Export a layered image as an OCI archive.",
         discussion: """
-            The archive holds the very blobs that the image came with; skopeo and podman read it.
+            The archive contains the image's original blobs, and can be read by skopeo and podman.
 
             Example: covey image export alpine alpine.tar
             """)
@@ -19,13 +19,13 @@ struct ImageExportCommand: Verb {
     @Argument(help: "The image.")
     var image: String
 
-    @Argument(help: "The file; - is standard output.")
+    @Argument(help: "Output file, or - for standard output.")
     var file: String
 
     func perform() async throws -> Int32 {
         if file == "-" {
             guard !Standard.isTerminal(STDOUT_FILENO) else {
-                throw ValidationError("an archive is not for a terminal: name a file, or send it on")
+                throw ValidationError("cannot write an archive to a terminal: specify a file, or redirect the output")
             }
             try await global.connect { client in
                 try await client.exportImage(image) { try await ImageExportCommand.write($0, to: STDOUT_FILENO) }

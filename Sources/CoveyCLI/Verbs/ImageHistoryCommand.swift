@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey image history`.
 struct ImageHistoryCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "history", abstract: "Show the steps that an image of layers was made by, the last first.",
+        commandName: "history", abstract: "Show the build history of a layered image, newest first.",
         discussion: "Example: covey image history alpine")
 
     /// A step with its layer.
@@ -27,7 +27,7 @@ struct ImageHistoryCommand: Verb {
             let image = try await client.image(image)
             guard let origin = image.status.origin else {
                 throw CoveyError(
-                    .unsupported, "image \(image.metadata.name) was built here and has no layers",
+                    .unsupported, "image \(image.metadata.name) was built locally and has no layers",
                     remedy: "see covey image inspect \(image.metadata.name)")
             }
             let columns: [Column<Step>] = [

@@ -5,9 +5,9 @@ internal import CoveyModel
 /// `covey image import`.
 struct ImageImportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "import", abstract: "Make an image of an archive of layers: an OCI layout, or docker save.",
+        commandName: "import", abstract: "Import an image from an OCI or docker save archive.",
         discussion: """
-            The file is one tar, as skopeo (oci-archive, docker-archive), podman save and docker save write it.
+            The file is a tar archive written by skopeo (oci-archive, docker-archive), podman save or docker save.
 
             Example: covey image import app.tar app
             """)
@@ -16,13 +16,13 @@ struct ImageImportCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
     @Argument(help: "The archive.", completion: .file())
     var file: String
 
-    @Argument(help: "The image's name; the file's where it is left out.")
+    @Argument(help: "Image name (default: the file name).")
     var name: String?
 
     func perform() async throws -> Int32 {

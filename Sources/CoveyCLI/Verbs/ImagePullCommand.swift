@@ -5,27 +5,26 @@ internal import CoveyModel
 /// `covey image pull`.
 struct ImagePullCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "pull", abstract: "Fetch an image from a registry or a catalog.",
+        commandName: "pull", abstract: "Pull an image from a registry or a catalog.",
         discussion: """
-            References are written as for docker. Credentials are those of covey registry login, docker and podman.
-            CATALOG/NAME is an entry of a catalog where the daemon's configuration names one so; `covey image catalog` \
-            lists them.
+            References use Docker's syntax. Credentials come from covey registry login, docker or podman. CATALOG/NAME \
+            refers to a catalog entry if a catalog of that name is configured; see `covey image catalog`.
 
             Example: covey image pull alpine:3.20
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Its name here; the reference where it is left out.")
+    @Option(help: "Local name of the image (default: the reference).")
     var name: String?
 
-    @Flag(name: .customLong("plain-http"), help: "Speak to the registry without TLS.")
+    @Flag(name: .customLong("plain-http"), help: "Connect to the registry without TLS.")
     var plainHTTP = false
 
-    @Flag(help: "Take an entry of a catalog that has no key, or over plain HTTP.")
+    @Flag(help: "Allow unsigned and plain HTTP catalogs.")
     var insecure = false
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
     @Argument(help: "The image, such as debian:bookworm or registry.example.com/team/app:1.2.")
@@ -87,8 +86,8 @@ struct MissingImage: Sendable {
         } catch let error as CoveyError where error.code == .unavailable {
             // Nobody knows whether it exists: it is not here, and its registry does not answer.
             throw CoveyError(
-                .notFound, "image \(name) is not here, and could not be fetched",
-                remedy: error.remedy.map { "covey image ls shows what is here; \($0)" }, cause: error)
+                .notFound, "image \(name) is not present and could not be pulled",
+                remedy: error.remedy.map { "list local images with covey image ls; \($0)" }, cause: error)
         }
         return try await client.image(asked.image.metadata.id.description)
     }
@@ -102,7 +101,7 @@ struct MissingImage: Sendable {
             case .failed, .deleting:
                 throw CoveyError(
                     .conflict, "image \(name) is \(image.status.state.rawValue)",
-                    remedy: "remove it (covey image rm \(name)) and make it again")
+                    remedy: "remove it (covey image rm \(name)) and create it again")
             }
         }
         if name == MissingImage.builtIn { return }
@@ -114,7 +113,7 @@ struct MissingImage: Sendable {
         guard !isThere else { return }
         throw CoveyError.notFound(
             "image", name,
-            remedy: isDebian ? "build it: covey image build \(name)" : "covey image ls shows what is here")
+            remedy: isDebian ? "build it: covey image build \(name)" : "list local images with covey image ls")
     }
 
     private func present(_ client: CoveyClient, _ name: String) async throws -> Image? {

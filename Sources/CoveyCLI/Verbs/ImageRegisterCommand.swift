@@ -5,46 +5,46 @@ internal import CoveyModel
 /// `covey image register`.
 struct ImageRegisterCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "register", abstract: "Make an image of a root file system: a file or a folder.",
+        commandName: "register", abstract: "Create an image from a root file system in a file or directory.",
         discussion: """
-            A file is ext4, qcow2 (also with partitions) or a tar archive, plain or compressed by gzip, xz or zstd. It is \
-            sent to the daemon, which opens no path that you name. What init it has is found.
+            The file can be ext4, qcow2 (with or without partitions) or a tar archive, uncompressed or compressed with \
+            gzip, xz or zstd. The client uploads it to the daemon. The init system is detected automatically.
 
             Example: covey image register web ./rootfs.ext4 --cmd /usr/sbin/nginx
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "A word of what always runs first. Repeatable.")
+    @Option(help: "One argument of the entrypoint. Repeatable.")
     var entrypoint: [String] = []
 
     @Option(
         name: .customLong("cmd"), parsing: .unconditionalSingleValue,
-        help: "A word of the program that runs, or of its arguments. Repeatable.")
+        help: "One argument of the default command. Repeatable.")
     var command: [String] = []
 
-    @Option(name: .customLong("env"), help: "A variable of every program, NAME=VALUE. Repeatable.")
+    @Option(name: .customLong("env"), help: "Environment variable for all processes, as NAME=VALUE. Repeatable.")
     var environment: [KeyValue] = []
 
-    @Option(name: .customLong("init"), help: "The file system's own init, absolute, or none.")
+    @Option(name: .customLong("init"), help: "Absolute path of the image's init, or none.")
     var initPath: String?
 
-    @Option(help: "The user that programs run as.")
+    @Option(help: "Default user for processes.")
     var user: String?
 
-    @Option(help: "The folder that programs start in.")
+    @Option(help: "Default working directory.")
     var workdir: String?
 
-    @Option(name: .customLong("label"), help: "A label, KEY=VALUE. Repeatable.")
+    @Option(name: .customLong("label"), help: "Set a label, as KEY=VALUE. Repeatable.")
     var labels: [KeyValue] = []
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
     @Argument(help: "The image's name.")
     var name: String
 
-    @Argument(help: "The file or folder.", completion: .file())
+    @Argument(help: "The file or directory.", completion: .file())
     var source: String
 
     func perform() async throws -> Int32 {
@@ -68,22 +68,22 @@ struct ImageRegisterCommand: Verb {
 /// `covey image promote`.
 struct ImagePromoteCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "promote", abstract: "Make an image of a stopped machine's disk.",
+        commandName: "promote", abstract: "Create an image from a stopped VM's disk.",
         discussion: """
-            The image has the configuration of the one that the machine was made from.
+            The new image inherits the configuration of the VM's image.
 
             Example: covey image promote web web:2
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .customLong("label"), help: "A label, KEY=VALUE. Repeatable.")
+    @Option(name: .customLong("label"), help: "Set a label, as KEY=VALUE. Repeatable.")
     var labels: [KeyValue] = []
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     @Argument(help: "The image's name.")

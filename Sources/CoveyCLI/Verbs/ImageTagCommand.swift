@@ -5,9 +5,9 @@ internal import CoveyModel
 /// `covey image tag`.
 struct ImageTagCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "tag", abstract: "Give an image a further name.",
+        commandName: "tag", abstract: "Add another name to an image.",
         discussion: """
-            The content is shared, and stays until its last name is removed.
+            Both names share the content, which is kept until the last name is removed.
 
             Example: covey image tag docker.io/library/alpine base
             """)
@@ -17,7 +17,7 @@ struct ImageTagCommand: Verb {
     @Argument(help: "The image.")
     var image: String
 
-    @Argument(help: "The further name.")
+    @Argument(help: "The new name.")
     var name: String
 
     func perform() async throws -> Int32 {
@@ -33,20 +33,20 @@ struct ImageTagCommand: Verb {
 /// `covey image prune`.
 struct ImagePruneCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "prune", abstract: "Remove what no image and no machine needs.",
+        commandName: "prune", abstract: "Delete unused image data.",
         discussion: """
-            Layers and downloads of no image, and images that could not be made. With --all also images that were
-            pulled and that no machine uses; those that were built, registered or promoted always stay.
+            Deletes unreferenced layers and downloads, and failed images. With --all, also deletes pulled images that \
+            no VM uses. Built, registered and promoted images are always kept.
 
             Example: covey image prune --all --dry-run
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Also images that were pulled and that no machine uses.")
+    @Flag(name: .shortAndLong, help: "Also delete pulled images that no VM uses.")
     var all = false
 
-    @Flag(help: "Say what would be removed, and remove nothing.")
+    @Flag(help: "Show what would be deleted without deleting it.")
     var dryRun = false
 
     func perform() async throws -> Int32 {

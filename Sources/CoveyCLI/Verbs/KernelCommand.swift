@@ -6,7 +6,7 @@ internal import CoveySystem
 /// `covey kernel`.
 struct KernelCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "kernel", abstract: "Kernels.", discussion: "Example: covey kernel ls",
+        commandName: "kernel", abstract: "Manage guest kernels.", discussion: "Example: covey kernel ls",
         subcommands: [
             KernelListCommand.self, KernelImportCommand.self, KernelInspectCommand.self, KernelRemoveCommand.self,
             KernelPullCommand.self, KernelCatalogCommand.self,
@@ -41,28 +41,28 @@ struct KernelImportCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "import", abstract: "Import a kernel from Debian, a .deb, a bzImage or an ELF file.",
         discussion: """
-            Files are sent to the daemon, which opens no path that you name. Several packages, a folder of them, or an \
-            archive with boot/ and lib/modules/ make one kernel: Ubuntu's modules are in packages of their own. The \
-            newest kernel is the default, unless --no-default is given.
+            The client uploads the files to the daemon. A kernel can come from several packages (Ubuntu ships modules \
+            separately), a directory of packages, or an archive with boot/ and lib/modules/. The new kernel becomes \
+            the default unless --no-default is given.
 
             Example: covey kernel import linux-image-unsigned-6.8.0-50-generic.deb linux-modules-6.8.0-50-generic.deb
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Its name; made from the source where it is left out.")
+    @Option(help: "Kernel name (default: derived from the source).")
     var name: String?
 
-    @Flag(inversion: .prefixedNo, help: "Make it the kernel of machines that name none.")
+    @Flag(inversion: .prefixedNo, help: "Make it the default kernel.")
     var `default` = true
 
-    @Option(help: "The folder of its modules, such as /lib/modules/VERSION.")
+    @Option(help: "Directory of the kernel's modules, such as /lib/modules/VERSION.")
     var modules: String?
 
-    @Flag(name: .shortAndLong, help: "Do not wait.")
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
-    @Argument(help: "debian, or files, or a folder.", completion: .file())
+    @Argument(help: "debian, one or more files, or a directory.", completion: .file())
     var sources: [String]
 
     func perform() async throws -> Int32 {
@@ -79,14 +79,16 @@ struct KernelImportCommand: Verb {
     private func isFolder(_ path: String) -> Bool { (try? FileFacts(path).kind) == .folder }
 
     private func open() throws -> KernelImport {
-        guard let source = sources.first else { throw ValidationError("name debian, or a file") }
+        guard let source = sources.first else { throw ValidationError("specify debian or a file") }
         if sources == ["debian"] {
-            if modules != nil { throw ValidationError("debian brings its own modules") }
+            if modules != nil {
+                throw ValidationError("--modules cannot be used with debian, which includes its modules")
+            }
             return .debian
         }
         let name = source.split(separator: "/").last.map { String($0) } ?? source
         if sources.count > 1 || isFolder(source) {
-            if modules != nil { throw ValidationError("--modules goes with one kernel file") }
+            if modules != nil { throw ValidationError("--modules requires a single kernel file") }
             let archive = try sources.count > 1 ? TarStream(files: sources) : TarStream(folder: source)
             // The one that holds the kernel gives the name.
             let image = sources.first { $0.split(separator: "/").last?.hasPrefix("linux-image") == true }
@@ -103,7 +105,7 @@ struct KernelImportCommand: Verb {
 /// `covey kernel inspect`.
 struct KernelInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a kernel.",
+        commandName: "inspect", abstract: "Show the details of a kernel.",
         discussion: "Example: covey kernel inspect debian")
 
     @OptionGroup var global: GlobalOptions

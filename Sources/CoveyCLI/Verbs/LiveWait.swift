@@ -19,14 +19,16 @@ struct LiveWait: Sendable {
             let why = seen?.status.conditions.first { $0.type == Condition.volumeKept }?.message
             throw CoveyError(
                 .conflict, "vm \(name): \(why ?? "volume \(mount.volume) is in use")",
-                remedy: "end what uses it, or stop the machine: covey vm stop \(name)",
+                remedy: "stop the processes that use it, or stop the VM: covey vm stop \(name)",
                 resource: ResourceReference("vm", name))
         }
         guard !quiet else { return }
         let late = Set(live.map(\.field)).intersection(seen?.awaitingRestart ?? [])
         let said = seen?.status.conditions.first { $0.type == "RestartNeeded" }?.message
         if let said, !late.isEmpty { Standard.error("covey: vm \(name): \(said)\n") }
-        if seen == nil { Standard.error("covey: vm \(name): its node has not done it yet (covey vm inspect)\n") }
+        if seen == nil {
+            Standard.error("covey: vm \(name): the node has not applied the change yet (see covey vm inspect)\n")
+        }
     }
 
     /// The machine once its node has looked at the change, and none of the volumes is leaving any more; nil where that

@@ -7,32 +7,32 @@ internal import Glibc
 /// `covey logs`.
 struct LogsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "logs", abstract: "Print the output of a machine's program or its console.",
+        commandName: "logs", abstract: "Print the output of a VM's command or console.",
         discussion: """
-            With -f it goes on over restarts of the machine, and ends when the machine has ended for good.
+            With -f, follows the output across restarts until the VM stops and will not be restarted.
 
             Example: covey logs -f --since 10m web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Go on with what comes.")
+    @Flag(name: .shortAndLong, help: "Follow new output.")
     var follow = false
 
-    @Option(help: "Nothing older than this, such as 10m.")
+    @Option(help: "Show only entries newer than this duration, such as 10m.")
     var since: DurationArgument?
 
-    @Option(name: [.long, .customShort("n")], help: "Only so many of the newest lines of what is there.")
+    @Option(name: [.long, .customShort("n")], help: "Show only this many of the most recent lines.")
     var tail: Int?
 
-    @Flag(help: "The serial console.")
+    @Flag(help: "Show the serial console log.")
     var console = false
 
-    @Argument(help: "The machine, or VM/EXEC for a program of exec.")
+    @Argument(help: "The VM, or VM/EXEC for a process started by exec.")
     var target: ExecReference
 
     func validate() throws {
-        if let tail, tail < 0 { throw ValidationError("--tail is a number of lines") }
+        if let tail, tail < 0 { throw ValidationError("--tail must be a number of lines") }
     }
 
     func perform() async throws -> Int32 {

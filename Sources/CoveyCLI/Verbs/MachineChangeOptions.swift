@@ -115,7 +115,7 @@ extension [KeyChange] {
             }
         }
         if let both = removed.first(where: { set[$0] != nil }) {
-            throw ValidationError("\(option) \(both) is both set and taken away")
+            throw ValidationError("\(option) \(both) is both set and removed")
         }
         return (set, removed)
     }

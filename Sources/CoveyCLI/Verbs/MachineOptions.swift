@@ -20,13 +20,13 @@ struct MachineOptions: ParsableArguments, Sendable {
     @Option(help: "Size of the root disk, such as 4G (default: 10G, sparse).")
     var disk: ByteCount?
 
-    @Option(help: "A volume and where the machine sees it, as NAME:PATH or NAME:PATH:ro.")
+    @Option(help: "A volume and where the VM sees it, as NAME:PATH or NAME:PATH:ro.")
     var volume: [VolumeMount] = []
 
-    @Option(help: "A disk that lives and dies with the machine, as SIZE or SIZE:PATH; the path is /scratch.")
+    @Option(help: "A disk that lives and dies with the VM, as SIZE or SIZE:PATH; the path is /scratch.")
     var scratch: ScratchDisk?
 
-    @Option(help: "A folder of the host and where the machine sees it live, as HOSTDIR:PATH or HOSTDIR:PATH:ro.")
+    @Option(help: "A directory of the host and where the VM sees it live, as HOSTDIR:PATH or HOSTDIR:PATH:ro.")
     var share: [SharedFolder] = []
 
     @OptionGroup var networks: MachineNetworkOptions
@@ -39,7 +39,7 @@ struct MachineOptions: ParsableArguments, Sendable {
 
     @Option(
         name: .customLong("user-data"),
-        help: "A file for cloud-init, which the image has to have: what it does at the machine's first boot.",
+        help: "A file for cloud-init, which the image has to have: what it does at the VM's first boot.",
         completion: .file())
     var userData: String?
 
@@ -49,7 +49,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         completion: .file())
     var sshKey: [String] = []
 
-    @Option(name: [.long, .customShort("l")], help: "A label, as KEY=VALUE.")
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
     @Option(help: "What happens after a crash: never, on-failure, on-failure:N or always.")
@@ -80,7 +80,7 @@ struct MachineOptions: ParsableArguments, Sendable {
     @Option(help: "What to wait for: created, running or ready.")
     var wait: CreateGoal?
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
     /// The files that the options name, read. Errors: ``ErrorCode/notFound``; ``ErrorCode/exhausted`` for large ones.

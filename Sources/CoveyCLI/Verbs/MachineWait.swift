@@ -72,7 +72,8 @@ struct MachineWait: Sendable {
         case .running, .ready:
             if phase == .failed {
                 throw machine.status.lastError
-                    ?? CoveyError(.failure, "vm \(machine.metadata.name) failed", remedy: "see covey vm inspect")
+                    ?? CoveyError(
+                        .failure, "vm \(machine.metadata.name) failed", remedy: "for details: covey vm inspect")
             }
             guard phase == .running else { return false }
             guard goal == .ready else { return true }
@@ -90,12 +91,12 @@ struct MachineWait: Sendable {
             guard machine.spec.wanted == .stopped || machine.status.lastEnd != nil else { return false }
             throw machine.status.lastError
                 ?? CoveyError(
-                    .failure, "vm \(name) ended without the exit code of its program",
-                    remedy: "see how: covey vm inspect \(name)")
+                    .failure, "vm \(name) stopped without an exit code from its command",
+                    remedy: "for details: covey vm inspect \(name)")
         case .running where machine.spec.program == nil && machine.isReady:
             throw CoveyError(
-                .conflict, "vm \(name) has no program of its own that could end",
-                remedy: "wait for stopped instead", resource: ResourceReference("vm", name))
+                .conflict, "vm \(name) has no command to wait for",
+                remedy: "use --for stopped instead", resource: ResourceReference("vm", name))
         case .pending, .scheduled, .preparing, .starting, .running, .paused, .stopping, .deleting, .unknown:
             return false
         }
@@ -125,7 +126,7 @@ extension WaitGoal {
     fileprivate var state: String {
         switch self {
         case .running, .ready, .stopped, .deleted: rawValue
-        case .exit: "at the end of its program"
+        case .exit: "finished with its command"
         }
     }
 }

@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey network`.
 struct NetworkCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "network", abstract: "Networks of machines.", discussion: "Example: covey network ls",
+        commandName: "network", abstract: "Manage networks.", discussion: "Example: covey network ls",
         subcommands: [
             NetworkListCommand.self, NetworkCreateCommand.self, NetworkSetCommand.self, NetworkInspectCommand.self,
             NetworkRemoveCommand.self,
@@ -41,38 +41,38 @@ struct NetworkListCommand: Verb {
 /// `covey network create`.
 struct NetworkCreateCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Make a network.",
+        commandName: "create", abstract: "Create a network.",
         discussion: """
-            Machines of it have an address of its block and a name in .vm, and reach the world through the host. Other \
-            networks are out of reach, unless both are --shared.
+            Each VM on the network gets an address from its subnet and a DNS name under .vm. Outbound traffic goes \
+            through the host. Two networks can reach each other only if both are --shared.
 
             Example: covey network create web --block 10.90.0.0/24 --egress '*.debian.org:80,10.0.0.0/8:53/udp'
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The IPv4 block, /16 to /30; a free one where it is left out.")
+    @Option(help: "IPv4 subnet, /16 to /30 (default: a free one).")
     var block: AddressBlock?
 
-    @Option(help: "The IPv6 block, a /64 of fd00::/8, or auto.")
+    @Option(help: "IPv6 subnet: a /64 in fd00::/8, or auto.")
     var block6: IPv6Choice?
 
-    @Option(help: "The largest packet, in bytes; 1450 where it is left out.")
+    @Option(help: "MTU in bytes (default: 1450).")
     var mtu: Int?
 
-    @Flag(exclusivity: .exclusive, help: "Whether other networks are out of reach, or shared ones are reached.")
+    @Flag(exclusivity: .exclusive, help: "Isolate the network, or allow traffic to and from other shared networks.")
     var reach: NetworkReach = .isolated
 
-    @Flag(name: .customLong("host-access"), help: "Machines reach services of the host.")
+    @Flag(name: .customLong("host-access"), help: "Allow VMs to reach services on the host.")
     var hostAccess = false
 
-    @Option(help: "What machines reach outside: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp]).")
+    @Option(help: "Egress policy: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp]).")
     var egress: EgressPolicy?
 
-    @Option(name: [.long, .customShort("l")], help: "A label, as KEY=VALUE.")
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
-    @Argument(help: "Its name.")
+    @Argument(help: "The name.")
     var name: String
 
     func perform() async throws -> Int32 {
@@ -90,26 +90,26 @@ struct NetworkCreateCommand: Verb {
 /// `covey network set`.
 struct NetworkSetCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Change a network's policy, also while machines use it.",
+        commandName: "set", abstract: "Update a network, even while it is in use.",
         discussion: """
-            Its blocks stay. Machines see another MTU at their next start.
+            Subnets cannot be changed. A new MTU applies to each VM at its next start.
 
             Example: covey network set web --egress closed
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The largest packet, in bytes.")
+    @Option(help: "MTU in bytes.")
     var mtu: Int?
 
-    @Flag(exclusivity: .exclusive, help: "Whether other networks are out of reach, or shared ones are reached.")
+    @Flag(exclusivity: .exclusive, help: "Isolate the network, or allow traffic to and from other shared networks.")
     var reach: NetworkReach?
 
     @Flag(
-        name: .customLong("host-access"), inversion: .prefixedNo, help: "Whether machines reach services of the host.")
+        name: .customLong("host-access"), inversion: .prefixedNo, help: "Allow VMs to reach services on the host.")
     var hostAccess: Bool?
 
-    @Option(help: "What machines reach outside: open, closed or RULE,…")
+    @Option(help: "Egress policy: open, closed or a comma-separated list of rules.")
     var egress: EgressPolicy?
 
     @Argument(help: "The network.")
@@ -117,7 +117,7 @@ struct NetworkSetCommand: Verb {
 
     func validate() throws {
         if change.isEmpty {
-            throw ValidationError("say what to change: --egress, --isolated, --shared, --host-access, --mtu")
+            throw ValidationError("nothing to change: specify --egress, --isolated, --shared, --host-access or --mtu")
         }
     }
 
@@ -142,7 +142,7 @@ struct NetworkSetCommand: Verb {
 /// `covey network inspect`.
 struct NetworkInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a network.",
+        commandName: "inspect", abstract: "Show the details of a network.",
         discussion: "Example: covey network inspect default")
 
     @OptionGroup var global: GlobalOptions
@@ -162,7 +162,7 @@ struct NetworkInspectCommand: Verb {
 /// `covey network rm`.
 struct NetworkRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete networks that no machine uses.",
+        commandName: "rm", abstract: "Delete unused networks.",
         discussion: "Example: covey network rm web",
         aliases: ["delete"])
 

@@ -38,7 +38,7 @@ extension [NetworkArgument] {
     func networks() throws -> [NetworkAttachment]? {
         let named = compactMap(\.attachment)
         guard named.isEmpty || named.count == count else {
-            throw ValidationError("--network none stands alone")
+            throw ValidationError("--network none cannot be combined with other networks")
         }
         return isEmpty ? nil : named
     }

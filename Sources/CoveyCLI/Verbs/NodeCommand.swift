@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey node`.
 struct NodeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "node", abstract: "The hosts whose daemons keep their state in one store.",
+        commandName: "node", abstract: "Inspect the nodes that share a state store.",
         discussion: "Example: covey node ls", subcommands: [NodeListCommand.self, NodeInspectCommand.self])
 }
 
@@ -14,7 +14,7 @@ struct NodeListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List nodes.",
         discussion: """
-            Ready are those whose daemons have given a sign in the last seconds.
+            A node is ready if its daemon has sent a recent heartbeat.
 
             Example: covey node ls
             """, aliases: ["list"])
@@ -40,7 +40,7 @@ struct NodeListCommand: Verb {
 /// `covey node inspect`.
 struct NodeInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a node.",
+        commandName: "inspect", abstract: "Show the details of a node.",
         discussion: "Example: covey node inspect berlin-1")
 
     @OptionGroup var global: GlobalOptions

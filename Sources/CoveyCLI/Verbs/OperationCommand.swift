@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey operation`.
 struct OperationCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "operation", abstract: "What was asked for, and how far it is.",
+        commandName: "operation", abstract: "Manage long-running operations.",
         discussion: "Example: covey operation ls",
         subcommands: [
             OperationListCommand.self, OperationInspectCommand.self, OperationWatchCommand.self,
@@ -39,7 +39,7 @@ struct OperationListCommand: Verb {
 /// `covey operation inspect`.
 struct OperationInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of an operation.",
+        commandName: "inspect", abstract: "Show the details of an operation.",
         discussion: "Example: covey operation inspect -o json 0197a1b2")
 
     @OptionGroup var global: GlobalOptions
@@ -59,7 +59,7 @@ struct OperationInspectCommand: Verb {
 /// `covey operation watch`.
 struct OperationWatchCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "watch", abstract: "Wait until an operation is over, and show how far it is.",
+        commandName: "watch", abstract: "Show an operation's progress until it finishes.",
         discussion: "Example: covey operation watch 0197a1b2")
 
     @OptionGroup var global: GlobalOptions
@@ -82,7 +82,7 @@ struct OperationWatchCommand: Verb {
 /// `covey operation cancel`.
 struct OperationCancelCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "cancel", abstract: "Take an operation back.",
+        commandName: "cancel", abstract: "Cancel an operation.",
         discussion: "Example: covey operation cancel 0197a1b2")
 
     @OptionGroup var global: GlobalOptions

@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey pool`.
 struct PoolCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "pool", abstract: "Machines that wait for somebody to want one.",
+        commandName: "pool", abstract: "Manage pools of pre-warmed VMs.",
         discussion: "Example: covey pool ls",
         subcommands: [
             PoolListCommand.self, PoolCreateCommand.self, PoolSetCommand.self, PoolInspectCommand.self,
@@ -18,7 +18,7 @@ struct PoolListCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List pools.",
         discussion: """
-            HITS is how often somebody got a machine that waited, WAITS how often none did.
+            HITS counts requests served by a pre-warmed VM. WAITS counts requests that found the pool empty.
 
             Example: covey pool ls
             """, aliases: ["list"])
@@ -44,10 +44,10 @@ struct PoolListCommand: Verb {
 /// `covey pool create`.
 struct PoolCreateCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Keep machines ready that begin with a snapshot.",
+        commandName: "create", abstract: "Create a pool of pre-warmed VMs from a snapshot.",
         discussion: """
-            They stand still where the snapshot was taken, and are made one after another while the host has memory. \
-            `covey run --pool NAME` takes one and lets it go on.
+            The VMs are restored from the snapshot one at a time, while the host has free memory, and kept paused. \
+            `covey run --pool NAME` takes one and resumes it.
 
             Example: covey pool create ci --from warm --size 3
             """)
@@ -57,13 +57,13 @@ struct PoolCreateCommand: Verb {
     @Option(help: "The snapshot.")
     var from: String
 
-    @Option(help: "How many wait, 0 to \(PoolSpec.largest).")
+    @Option(help: "Number of VMs to keep ready, 0 to \(PoolSpec.largest).")
     var size: Int
 
-    @Option(name: [.long, .customShort("l")], help: "A label, as KEY=VALUE.")
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
-    @Argument(help: "Its name.")
+    @Argument(help: "The name.")
     var name: String
 
     func perform() async throws -> Int32 {
@@ -78,12 +78,12 @@ struct PoolCreateCommand: Verb {
 /// `covey pool set`.
 struct PoolSetCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Have more or fewer machines wait.",
+        commandName: "set", abstract: "Resize a pool.",
         discussion: "Example: covey pool set ci --size 5")
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How many wait, 0 to \(PoolSpec.largest).")
+    @Option(help: "Number of VMs to keep ready, 0 to \(PoolSpec.largest).")
     var size: Int
 
     @Argument(help: "The pool.")
@@ -101,7 +101,7 @@ struct PoolSetCommand: Verb {
 /// `covey pool inspect`.
 struct PoolInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a pool.",
+        commandName: "inspect", abstract: "Show the details of a pool.",
         discussion: "Example: covey pool inspect ci")
 
     @OptionGroup var global: GlobalOptions
@@ -121,7 +121,7 @@ struct PoolInspectCommand: Verb {
 /// `covey pool rm`.
 struct PoolRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete pools with the machines that wait in them.",
+        commandName: "rm", abstract: "Delete pools and their idle VMs.",
         discussion: "Example: covey pool rm ci", aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions

@@ -7,21 +7,20 @@ internal import Glibc
 /// `covey port-forward`.
 struct PortForwardCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "port-forward", abstract: "Reach ports of a machine through ports of this host.",
+        commandName: "port-forward", abstract: "Forward local ports to a VM.",
         discussion: """
-            Needs no network: connections go through the guest agent to 127.0.0.1 of the machine, then to ::1. \
-            A rule is [BIND:]LOCAL:REMOTE; LOCAL 0 is any port that is free, and REMOTE may be the path of a Unix \
-            socket. Ends with Ctrl-C.
+            The VM needs no network: the guest agent connects to 127.0.0.1 in the VM, then tries ::1. A rule is \
+            [BIND:]LOCAL:REMOTE. LOCAL 0 picks a free port, and REMOTE can be a Unix socket path. Press Ctrl-C to stop.
 
             Example: covey port-forward web 8080:80
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
-    @Argument(help: "What leads where: [BIND:]LOCAL:REMOTE.")
+    @Argument(help: "Forwarding rules: [BIND:]LOCAL:REMOTE.")
     var rules: [ForwardRule]
 
     func perform() async throws -> Int32 {

@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey ps`.
 struct PsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ps", abstract: "List running machines.",
+        commandName: "ps", abstract: "List running VMs.",
         discussion: "Example: covey ps -a")
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Those that do not run, too.")
+    @Flag(name: .shortAndLong, help: "Include VMs that are not running.")
     var all = false
 
     func perform() async throws -> Int32 {

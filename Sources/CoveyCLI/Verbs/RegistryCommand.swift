@@ -7,7 +7,7 @@ internal import Glibc
 /// `covey registry`.
 struct RegistryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "registry", abstract: "Registries of images.",
+        commandName: "registry", abstract: "Manage image registry logins.",
         discussion: "Example: covey registry login registry.example.com -u ann --password-stdin",
         subcommands: [RegistryLoginCommand.self, RegistryLogoutCommand.self])
 }
@@ -17,40 +17,40 @@ struct RegistryLoginCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "login", abstract: "Log in to a registry.",
         discussion: """
-            The registry is asked first. The credentials are written where docker or podman look for them too.
+            The credentials are verified with the registry, then stored where docker or podman also find them.
 
             Example: covey registry login registry.example.com -u ann --password-stdin < password
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .shortAndLong, help: "The user.")
+    @Option(name: .shortAndLong, help: "The user name.")
     var user: String?
 
     @Flag(name: .customLong("password-stdin"), help: "Read the password from standard input.")
     var passwordFromInput = false
 
-    @Flag(name: .customLong("plain-http"), help: "Speak to the registry without TLS.")
+    @Flag(name: .customLong("plain-http"), help: "Connect to the registry without TLS.")
     var plainHTTP = false
 
-    @Argument(help: "The registry's host; docker.io where it is left out.")
+    @Argument(help: "Registry host (default: docker.io).")
     var registry = "docker.io"
 
     func perform() async throws -> Int32 {
         let host = try RegistryHost(registry).name
         guard let user = try user ?? ask("User: ", hidden: false), !user.isEmpty, !user.contains(":") else {
-            throw ValidationError("give the user with -u")
+            throw ValidationError("specify the user with -u")
         }
         let typed = passwordFromInput ? try firstLine() : try ask("Password: ", hidden: true)
         guard let password = typed, !password.isEmpty else {
-            throw ValidationError("give the password on standard input with --password-stdin")
+            throw ValidationError("pass the password on standard input with --password-stdin")
         }
         let credentials = RegistryCredentials(user: user, password: password)
         try await global.connect { client in
             try await client.checkLogin(registry: host, plainHTTP: plainHTTP, credentials)
         }
         let file = try await RegistryLogins().save(host, credentials)
-        if !global.quiet { Standard.error("covey: the login is kept in \(file)\n") }
+        if !global.quiet { Standard.error("covey: credentials saved in \(file)\n") }
         Standard.output("\(host)\n")
         return 0
     }
@@ -90,18 +90,18 @@ struct RegistryLoginCommand: Verb {
 /// `covey registry logout`.
 struct RegistryLogoutCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "logout", abstract: "Forget the login of a registry.",
+        commandName: "logout", abstract: "Log out of a registry.",
         discussion: "Example: covey registry logout registry.example.com")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The registry's host; docker.io where it is left out.")
+    @Argument(help: "Registry host (default: docker.io).")
     var registry = "docker.io"
 
     func perform() async throws -> Int32 {
         let host = try RegistryHost(registry).name
         guard try await RegistryLogins().remove(host) else {
-            throw CoveyError.notFound("login", host, remedy: "there is nothing to forget")
+            throw CoveyError.notFound("login", host, remedy: "you are not logged in to this registry")
         }
         Standard.output("\(host)\n")
         return 0
@@ -117,8 +117,8 @@ struct RegistryHost {
         let valid = try? ImageReference("\(text)/x/y").registry
         guard let valid, valid == text || text == "index.docker.io" else {
             throw CoveyError(
-                .invalid, "\"\(text)\" is no host of a registry",
-                remedy: "write it without https:// and path: registry.example.com, localhost:5000")
+                .invalid, "\"\(text)\" is not a valid registry host",
+                remedy: "omit the scheme and path: registry.example.com, localhost:5000")
         }
         name = valid
     }

@@ -26,8 +26,8 @@ extension RunCommand {
         }
         guard machine.networks.publish.isEmpty, !isFixed, machine.volume.allSatisfy(\.readOnly) else {
             throw ValidationError(
-                "only one machine can have a port of the host, a fixed address or a volume without :ro: "
-                    + "leave it out, and give it to one of them with covey vm set")
+                "several VMs cannot share a published port, a fixed address or a writable volume: omit it, "
+                    + "then add it to one VM with covey vm set")
         }
     }
 
@@ -65,7 +65,7 @@ extension RunCommand {
                 let made = try answer.get()
                 if isInterrupted { try await leave(made) } else { try await finish(made) }
             } catch {
-                let who = names[index] ?? "machine \(index + 1) of \(count)"
+                let who = names[index] ?? "VM \(index + 1) of \(count)"
                 let known = CoveyError.wrapping(error).with(context: who)
                 Standard.error(ErrorText.lines(known))
                 if code == 0 { code = exitCode(of: known) }

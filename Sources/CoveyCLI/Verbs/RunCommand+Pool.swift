@@ -11,7 +11,8 @@ extension RunCommand {
         let usual = try MachineOptions.parse([]).request(image: "", program: nil)
         guard others == usual, machine.file.isEmpty, machine.userData == nil, machine.wait == nil, !dryRun else {
             throw ValidationError(
-                "a machine of a pool is what its snapshot is: of its options only --name and --timeout go with --pool")
+                "a pool's VMs are configured by its snapshot: the only VM options allowed with --pool are "
+                    + "--name and --timeout")
         }
         let arguments = try process.arguments(command, image: nil, terminal: tty)
         return try await global.connect { client in

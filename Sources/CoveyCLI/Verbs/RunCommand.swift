@@ -25,31 +25,31 @@ struct RunCommand: Verb {
     @OptionGroup var process: CommandOptions
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Take a machine that waits in this pool.")
+    @Option(help: "Take a pre-warmed VM from this pool.")
     var pool: String?
 
-    @Option(help: "How many machines, with -d; --name web makes them web-1, web-2 and so on.")
+    @Option(help: "Number of VMs to create; requires -d. With --name web they are named web-1, web-2 and so on.")
     var count: Int?
 
-    @Flag(help: "Delete the machine when it has stopped; the daemon does it.")
+    @Flag(help: "Delete the VM when it stops.")
     var rm = false
 
-    @Flag(name: .shortAndLong, help: "Send standard input.")
+    @Flag(name: .shortAndLong, help: "Forward standard input.")
     var interactive = false
 
-    @Flag(name: .shortAndLong, help: "Give the program a terminal.")
+    @Flag(name: .shortAndLong, help: "Allocate a terminal.")
     var tty = false
 
-    @Option(name: .customLong("detach-keys"), help: "What leaves a program with a terminal running.")
+    @Option(name: .customLong("detach-keys"), help: "Key sequence that detaches from a terminal session.")
     var detachKeys = DetachKeys.usual
 
-    @Flag(name: .shortAndLong, help: "Print the name and leave it running.")
+    @Flag(name: .shortAndLong, help: "Run in the background and print the VM's name.")
     var detach = false
 
-    @Flag(name: .customLong("dry-run"), help: "Only check it, and print the machine that would be made.")
+    @Flag(name: .customLong("dry-run"), help: "Validate the request and print the VM without creating it.")
     var dryRun = false
 
-    @Argument(help: "The image, such as debian or busybox; none with --pool.")
+    @Argument(help: "The image, such as debian or busybox. Omit it with --pool.")
     var image: String?
 
     @Argument(parsing: .postTerminator, help: "The command and its arguments; -- is optional.")
@@ -59,13 +59,15 @@ struct RunCommand: Verb {
 
     func validate() throws {
         if image == nil && pool == nil { throw ValidationError("Missing expected argument '<image>'") }
-        if image != nil && pool != nil { throw ValidationError("--pool has an image: that of its snapshot") }
+        if image != nil && pool != nil {
+            throw ValidationError("--pool cannot be used with an image: the pool's snapshot determines it")
+        }
         guard let count else { return }
         guard (1...RunCommand.mostMachines).contains(count) else {
-            throw ValidationError("--count is 1 to \(RunCommand.mostMachines)")
+            throw ValidationError("--count must be 1 to \(RunCommand.mostMachines)")
         }
         guard detach else {
-            throw ValidationError("several machines cannot be followed at once: write -d beside --count")
+            throw ValidationError("--count requires -d")
         }
         try checkCount()
     }

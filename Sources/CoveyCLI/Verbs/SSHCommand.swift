@@ -7,42 +7,42 @@ internal import Glibc
 /// `covey ssh`.
 struct SSHCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ssh", abstract: "Log in to a machine with ssh.",
+        commandName: "ssh", abstract: "Log in to a VM with SSH.",
         discussion: """
-            The system's own ssh is run, over the machine's guest channel: the machine needs no network, no ssh server and \
-            no port. Its host key is known before the first contact. The words of a command are joined by spaces for \
-            the machine's shell, as ssh does it. ssh's exit code is passed on: the command's, or 255.
+            Runs the host's ssh client over the guest channel, so the VM needs no network, SSH server or open port. \
+            The VM's host key is verified without a prompt. As with ssh, the command's arguments are joined with \
+            spaces and run by the VM's shell. Exits with the command's exit code, or 255 if ssh fails.
 
             Example: covey ssh web -- uname -a
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: [.short, .long], help: "The user; root, unless VM is written as USER@VM.")
+    @Option(name: [.short, .long], help: "User to log in as (default: USER from USER@VM, else root).")
     var user: String?
 
-    @Flag(name: .customShort("t"), help: "Give the command a terminal.")
+    @Flag(name: .customShort("t"), help: "Allocate a terminal.")
     var tty = false
 
-    @Flag(name: .customShort("A"), help: "Lend the machine your ssh agent.")
+    @Flag(name: .customShort("A"), help: "Forward your SSH agent.")
     var agent = false
 
-    @Flag(name: .customShort("N"), help: "Run nothing: forward ports alone.")
+    @Flag(name: .customShort("N"), help: "Only forward ports; do not run a command.")
     var nothing = false
 
-    @Option(name: .customShort("L"), help: "Forward a port of this host: [BIND:]PORT:HOST:HOSTPORT.")
+    @Option(name: .customShort("L"), help: "Forward a local port: [BIND:]PORT:HOST:HOSTPORT.")
     var localForwards: [String] = []
 
-    @Option(name: .customShort("R"), help: "Forward a port of the machine: [BIND:]PORT:HOST:HOSTPORT.")
+    @Option(name: .customShort("R"), help: "Forward a port from the VM: [BIND:]PORT:HOST:HOSTPORT.")
     var remoteForwards: [String] = []
 
-    @Option(name: .customShort("D"), help: "Be a SOCKS proxy through the machine: [BIND:]PORT.")
+    @Option(name: .customShort("D"), help: "Run a SOCKS proxy through the VM: [BIND:]PORT.")
     var dynamicForwards: [String] = []
 
-    @Argument(help: "The machine: [USER@]NAME, or NAME.vm, NAME.TENANT.vm.")
+    @Argument(help: "The VM: [USER@]NAME, or NAME.vm, NAME.TENANT.vm.")
     var vm: String
 
-    @Argument(parsing: .postTerminator, help: "The command; none is a login shell.")
+    @Argument(parsing: .postTerminator, help: "The command (default: a login shell).")
     var command: [String] = []
 
     func exitCode(of error: CoveyError) -> Int32 { error.relayExitCode }

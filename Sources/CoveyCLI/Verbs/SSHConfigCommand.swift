@@ -5,28 +5,28 @@ internal import CoveySystem
 /// `covey ssh-config`.
 struct SSHConfigCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ssh-config", abstract: "Let ssh, scp, rsync, git and editors reach machines as NAME.vm.",
+        commandName: "ssh-config", abstract: "Configure ssh, scp, rsync, git and editors to reach VMs as NAME.vm.",
         discussion: """
-            It prints what ssh is to be told. --install writes that into a file of its own, and one Include line at the top \
-            of ~/.ssh/config; --uninstall takes both away again. Nothing else is changed. COVEY_HOST and COVEY_TENANT, \
-            or the options, are written down where they are given.
+            Prints an SSH client configuration. --install writes it to a separate file and adds one Include line at \
+            the top of ~/.ssh/config; --uninstall removes both. The daemon address and tenant are recorded if set by \
+            option or by COVEY_HOST and COVEY_TENANT.
 
             Example: covey ssh-config --install && ssh web.vm
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Write the file, and the line that leads to it.")
+    @Flag(help: "Write the configuration and its Include line.")
     var install = false
 
-    @Flag(help: "Remove them.")
+    @Flag(help: "Remove the configuration and its Include line.")
     var uninstall = false
 
-    @Option(help: "The user's configuration of ssh, instead of ~/.ssh/config.")
+    @Option(help: "SSH configuration file to edit (default: ~/.ssh/config).")
     var file: String?
 
     func validate() throws {
-        if install && uninstall { throw ValidationError("--install and --uninstall exclude each other") }
+        if install && uninstall { throw ValidationError("--install cannot be used with --uninstall") }
     }
 
     func perform() async throws -> Int32 {
@@ -41,7 +41,7 @@ struct SSHConfigCommand: Verb {
             let installation = SSHInstallation(file: target, folder: folder)
             return try install ? installation.install(settings) : installation.uninstall()
         }
-        Standard.error(changed ? "" : "nothing had to be changed\n")
+        Standard.error(changed ? "" : "nothing to change\n")
         return 0
     }
 }

@@ -7,15 +7,15 @@ internal import Glibc
 /// `covey ssh-proxy`: what ssh runs to reach a machine. Its bytes go through the guest channel.
 struct SSHProxyCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ssh-proxy", abstract: "Carry a connection of ssh to a machine; for ssh's ProxyCommand.",
+        commandName: "ssh-proxy", abstract: "Relay an SSH connection to a VM (used as ProxyCommand).",
         discussion: "Example: covey ssh-proxy --user root web.vm", shouldDisplay: false)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The machine's user.")
+    @Option(help: "User in the VM.")
     var user = "root"
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func exitCode(of error: CoveyError) -> Int32 { 255 }
@@ -54,12 +54,12 @@ struct SSHProxyCommand: Verb {
 /// `covey ssh-known-hosts`: what ssh asks for a machine's host key.
 struct SSHKnownHostsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ssh-known-hosts", abstract: "Print a machine's host key; for ssh's KnownHostsCommand.",
+        commandName: "ssh-known-hosts", abstract: "Print a VM's host key (used as KnownHostsCommand).",
         discussion: "Example: covey ssh-known-hosts web.vm", shouldDisplay: false)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine, as ssh names it.")
+    @Argument(help: "The VM's SSH host name.")
     var vm: String
 
     func perform() async throws -> Int32 {

@@ -16,7 +16,7 @@ struct SharePlace {
         var folder = wanted
         if !folder.hostPath.hasPrefix("/") {
             guard let here = getcwd(nil, 0) else {
-                throw CoveyError(.failure, "the working directory is gone", remedy: "name the folder from / on")
+                throw CoveyError(.failure, "the working directory no longer exists", remedy: "use an absolute path")
             }
             defer { free(here) }
             let relative = wanted.hostPath.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
@@ -35,20 +35,20 @@ struct SharePlace {
         return switch number {
         case ENOENT:
             CoveyError(
-                .notFound, "the folder \(path) does not exist",
+                .notFound, "the directory \(path) does not exist",
                 remedy: "create it, or mount a named volume with --volume NAME:\(folder.path)",
                 resource: reference)
         case ENOTDIR:
             CoveyError(
-                .invalid, "\(path) is no folder",
+                .invalid, "\(path) is not a directory",
                 remedy: "copy a single file with --file \(path):\(folder.path), or share its directory",
                 resource: reference)
         case EACCES:
             CoveyError(
-                .denied, "you may not read the folder \(path)", remedy: "share one that you can list",
+                .denied, "permission denied for directory \(path)", remedy: "share a directory that you can read",
                 resource: reference)
         case _:
-            CoveyError(.failure, "the folder \(path) cannot be shared: \(String(cString: strerror(number)))")
+            CoveyError(.failure, "the directory \(path) cannot be shared: \(String(cString: strerror(number)))")
         }
     }
 }

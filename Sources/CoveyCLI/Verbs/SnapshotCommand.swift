@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey snapshot`.
 struct SnapshotCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "snapshot", abstract: "Machines as they were at one moment.",
+        commandName: "snapshot", abstract: "Manage VM snapshots.",
         discussion: "Example: covey snapshot ls",
         subcommands: [
             SnapshotListCommand.self, SnapshotCreateCommand.self, SnapshotRestoreCommand.self,
@@ -43,26 +43,26 @@ struct SnapshotListCommand: Verb {
 /// `covey snapshot create`.
 struct SnapshotCreateCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Keep a machine as it is now.",
+        commandName: "create", abstract: "Take a snapshot of a VM.",
         discussion: """
-            Of a machine that runs, memory and disk are kept as they are at one moment, for which it stands still; then it \
-            goes on. Of a stopped one its disk is kept, and of a suspended one its memory too.
+            A running VM is paused briefly while its memory and disk are captured. A snapshot of a suspended VM also \
+            has both; that of a stopped VM has only the disk.
 
             Example: covey snapshot create web before-upgrade
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: [.long, .customShort("l")], help: "A label, as KEY=VALUE.")
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
-    @Argument(help: "The snapshot's name; without one the machine's with a number.")
+    @Argument(help: "Snapshot name (default: the VM's name and a number).")
     var name: String?
 
     func perform() async throws -> Int32 {
@@ -72,9 +72,9 @@ struct SnapshotCreateCommand: Verb {
             let snapshot = try await client.snapshot(asked.subject.metadata.id.description)
             try global.printed.mutated(snapshot, name: snapshot.metadata.name)
             guard !global.quiet else { return 0 }
-            for sentence in left { Standard.error("covey: left out: \(sentence)\n") }
+            for sentence in left { Standard.error("covey: not copied: \(sentence)\n") }
             if let time = snapshot.status.stoodStillMilliseconds {
-                Standard.error("covey: \(snapshot.spec.machine.name) stood still for \(time) ms\n")
+                Standard.error("covey: \(snapshot.spec.machine.name) was paused for \(time) ms\n")
             }
             return 0
         }
@@ -84,23 +84,23 @@ struct SnapshotCreateCommand: Verb {
 /// `covey snapshot restore`.
 struct SnapshotRestoreCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Go on from a snapshot.",
+        commandName: "restore", abstract: "Restore a VM from a snapshot.",
         discussion: """
-            With --as a new machine begins with it, under a name, with addresses and keys of its own. Without, the machine \
-            that it is of is put back to it: that has to be stopped, and loses what it has written since.
+            With --as, creates a new VM with its own name, addresses and keys. Otherwise reverts the original VM, \
+            which must be stopped and loses all changes made since the snapshot.
 
             Example: covey snapshot restore before-upgrade --as web-2
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The name of a new machine.")
+    @Option(help: "Restore into a new VM with this name.")
     var `as`: String?
 
-    @Flag(help: "Boot from its disk, without its memory.")
+    @Flag(help: "Boot from the snapshot's disk without restoring memory.")
     var cold = false
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
     @Argument(help: "The snapshot.")
@@ -120,7 +120,7 @@ struct SnapshotRestoreCommand: Verb {
 /// `covey snapshot inspect`.
 struct SnapshotInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a snapshot.",
+        commandName: "inspect", abstract: "Show the details of a snapshot.",
         discussion: "Example: covey snapshot inspect before-upgrade")
 
     @OptionGroup var global: GlobalOptions
@@ -140,29 +140,29 @@ struct SnapshotInspectCommand: Verb {
 /// `covey snapshot schedule`.
 struct SnapshotScheduleCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "schedule", abstract: "Have snapshots of a machine taken again and again while it runs.",
+        commandName: "schedule", abstract: "Schedule periodic snapshots of a running VM.",
         discussion: """
-            The first is taken at once. They are called as those without a name are; the newest stay.
+            The first snapshot is taken immediately. Snapshots are named automatically, and only the newest are kept.
 
             Example: covey snapshot schedule web --every 6h --keep 4
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "From one to the next, such as 6h.")
+    @Option(help: "Interval between snapshots, such as 6h.")
     var every: DurationArgument?
 
-    @Option(help: "How many stay, 1 to 100.")
+    @Option(help: "Number of snapshots to keep, 1 to 100.")
     var keep = 7
 
-    @Flag(help: "Take none any more; those that are there stay.")
+    @Flag(help: "Remove the schedule and keep existing snapshots.")
     var off = false
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func validate() throws {
-        if off == (every != nil) { throw ValidationError("say either --every or --off") }
+        if off == (every != nil) { throw ValidationError("specify either --every or --off") }
     }
 
     func perform() async throws -> Int32 {
@@ -178,7 +178,7 @@ struct SnapshotScheduleCommand: Verb {
 /// `covey snapshot rm`.
 struct SnapshotRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete snapshots; machines that began with them go on.",
+        commandName: "rm", abstract: "Delete snapshots. VMs restored from them are not affected.",
         discussion: "Example: covey snapshot rm before-upgrade", aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions

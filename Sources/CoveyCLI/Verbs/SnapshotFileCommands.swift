@@ -7,28 +7,28 @@ internal import Glibc
 /// `covey snapshot export`.
 struct SnapshotExportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Write all of a snapshot to one file.",
+        commandName: "export", abstract: "Export a snapshot to a file.",
         discussion: """
-            The file holds disk and memory with all secrets in them, and is readable by its owner alone.
+            The file contains the disk and memory, including any secrets, and is readable only by its owner.
 
             Example: covey snapshot export before-upgrade web.snapshot
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Replace the file where it is there.")
+    @Flag(help: "Overwrite the file if it exists.")
     var replace = false
 
     @Argument(help: "The snapshot.")
     var snapshot: String
 
-    @Argument(help: "The file; - is standard output.", completion: .file())
+    @Argument(help: "Output file, or - for standard output.", completion: .file())
     var file: String
 
     func perform() async throws -> Int32 {
         if file == "-" {
             guard !Standard.isTerminal(STDOUT_FILENO) else {
-                throw ValidationError("a snapshot is not for a terminal: name a file, or send it on")
+                throw ValidationError("cannot write a snapshot to a terminal: specify a file, or redirect the output")
             }
             let streams = try StandardStreams()
             try await global.connect { client in
@@ -58,7 +58,7 @@ struct SnapshotExportCommand: Verb {
     }
 
     private var taken: CoveyError {
-        CoveyError(.conflict, "\(file) exists already", remedy: "name another file, or use --replace")
+        CoveyError(.conflict, "\(file) already exists", remedy: "choose another file, or use --replace")
     }
 
     /// Gives the whole file its name, which somebody else may have taken meanwhile.
@@ -76,7 +76,7 @@ struct SnapshotExportCommand: Verb {
             try await BlockingPool("covey-file").run { () throws in try writeAll(descriptor, bytes) }
         } catch let error as SystemError where error.isErrno(ENOSPC) || error.isErrno(EDQUOT) {
             throw CoveyError(
-                .exhausted, "no space left for \(file)", remedy: "free space there, or name a file elsewhere")
+                .exhausted, "no space left for \(file)", remedy: "free up space, or write to another file system")
         }
     }
 }
@@ -84,19 +84,19 @@ struct SnapshotExportCommand: Verb {
 /// `covey snapshot import`.
 struct SnapshotImportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "import", abstract: "Make a snapshot of a file that covey snapshot export has written.",
+        commandName: "import", abstract: "Import a snapshot from a file written by covey snapshot export.",
         discussion: """
-            Whoever can write the file says what runs in machines that begin with it: take it from people you trust.
+            The file determines what runs in VMs restored from it. Import only files that you trust.
 
             Example: covey snapshot import web.snapshot
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The file; - is standard input.", completion: .file())
+    @Argument(help: "Stack file, or - for standard input.", completion: .file())
     var file: String
 
-    @Argument(help: "The snapshot's name; the one that it had where it is left out.")
+    @Argument(help: "Snapshot name (default: its original name).")
     var name: String?
 
     func perform() async throws -> Int32 {
@@ -107,8 +107,8 @@ struct SnapshotImportCommand: Verb {
             if let obstacle, !global.quiet {
                 Standard.error(
                     """
-                    covey: its memory cannot be gone on with here: \(obstacle.message)
-                    covey: covey snapshot restore --cold \(snapshot.metadata.name) --as VM boots from its disk
+                    covey: the snapshot's memory cannot be restored on this node: \(obstacle.message)
+                    covey: boot from its disk with covey snapshot restore --cold \(snapshot.metadata.name) --as VM
 
                     """)
             }
@@ -119,11 +119,11 @@ struct SnapshotImportCommand: Verb {
     /// What waits for the next bytes; nil at their end.
     private func input() throws -> @Sendable () async throws -> [UInt8]? {
         guard file == "-" else {
-            let sent = try SentFile(file, remedy: "name a file that covey snapshot export has written")
+            let sent = try SentFile(file, remedy: "specify a file written by covey snapshot export")
             return { try await sent.next() }
         }
         guard !Standard.isTerminal(STDIN_FILENO) else {
-            throw ValidationError("a snapshot does not come from a terminal: name a file, or send one in")
+            throw ValidationError("cannot read a snapshot from a terminal: specify a file, or redirect the input")
         }
         let streams = try StandardStreams()
         return { try await streams.read() }

@@ -7,23 +7,23 @@ internal import Glibc
 /// `covey system backup`.
 struct SystemBackupCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Write all state of the daemon to a file, as it stands at one moment.",
+        commandName: "backup", abstract: "Write a consistent backup of the daemon's state to a file.",
         discussion: """
-            The file holds what is wanted and what was seen of machines, images, kernels, volumes and networks, but not
-            their disks. It is readable by its owner alone.
+            The backup contains the spec and status of VMs, images, kernels, volumes and networks, but no disk \
+            contents. It is readable only by its owner.
 
             Example: covey system backup /var/backups/covey-2026-01-31
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The file; - is standard output.")
+    @Argument(help: "Output file, or - for standard output.")
     var file: String
 
     func perform() async throws -> Int32 {
         if file == "-" {
             guard !Standard.isTerminal(STDOUT_FILENO) else {
-                throw ValidationError("a backup is not for a terminal: name a file, or send it on")
+                throw ValidationError("cannot write a backup to a terminal: specify a file, or redirect the output")
             }
             try await global.connect { client in try await client.backup { try await Self.write($0, STDOUT_FILENO) } }
             return 0

@@ -8,12 +8,12 @@ internal import Glibc
 /// `covey system bundle`.
 struct SystemBundleCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "bundle", abstract: "Write an archive for those who are to find out what is wrong.",
+        commandName: "bundle", abstract: "Create a support bundle for troubleshooting.",
         discussion: """
-            It holds what `covey doctor` finds, versions, configuration, nodes, machines, images, networks, operations,
-            events, and the daemon's and the guard's newest log lines; with the daemon dead what the host alone says. What
-            may be a secret is taken out: variables' values, programs' arguments, credentials, keys, user data. Read it
-            all the same before you send it: tar -xzOf FILE | less
+            The bundle contains the results of `covey doctor`, versions, configuration, nodes, VMs, images, networks, \
+            operations, events, and recent daemon and guard logs. If the daemon is down, it contains only host \
+            information. Environment values, command arguments, credentials, keys and user data are redacted. Review \
+            it before sharing: tar -xzOf FILE | less
 
             Example: covey system bundle
             """)
@@ -21,10 +21,10 @@ struct SystemBundleCommand: Verb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var place: RootOptions
 
-    @Flag(help: "Add the newest lines of each machine's console, which may show what its programs keep to themselves.")
+    @Flag(help: "Include each VM's recent console output, which may contain secrets.")
     var console = false
 
-    @Argument(help: "The archive, tar with gzip; by default covey-bundle-TIME.tar.gz here.", completion: .file())
+    @Argument(help: "Output file (default: ./covey-bundle-TIME.tar.gz).", completion: .file())
     var file: String?
 
     func perform() async throws -> Int32 {
@@ -32,7 +32,7 @@ struct SystemBundleCommand: Verb {
         let target =
             file ?? "covey-bundle-\(now.description.prefix(19).map { $0 == ":" ? "-" : String($0) }.joined()).tar.gz"
         guard !fileExists(target) else {
-            throw CoveyError(.conflict, "\(target) is there already", remedy: "name another file")
+            throw CoveyError(.conflict, "\(target) already exists", remedy: "choose another file name")
         }
         let bundle = try await collect(now)
         try await BlockingPool("covey-bundle").run { try BundleArchive(target).write(bundle.files) }
@@ -73,10 +73,10 @@ struct SystemBundleCommand: Verb {
             "README.txt",
             lines: [
                 "covey \(CoveyVersion.current) on \(now)", "",
-                "doctor.json: what covey doctor finds", "node.json, nodes.json: hosts and their conditions",
-                "machines/: what is wanted and was seen of each machine", "events.json, operations.json: what happened",
-                "daemon/: what the daemon says of itself", "host/: what the host says",
-                "What may be a secret reads \(Scrubber.mark).",
+                "doctor.json: results of covey doctor", "node.json, nodes.json: hosts and their conditions",
+                "machines/: spec and status of each VM", "events.json, operations.json: recent events and operations",
+                "daemon/: daemon diagnostics", "host/: host diagnostics",
+                "Possible secrets are replaced with \(Scrubber.mark).",
             ])
         return bundle
     }

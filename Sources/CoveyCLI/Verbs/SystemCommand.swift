@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey system`.
 struct SystemCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "system", abstract: "The node as a whole.", discussion: "Example: covey system df",
+        commandName: "system", abstract: "Manage this node and its state.", discussion: "Example: covey system df",
         subcommands: [
             SystemDiskCommand.self, SystemBackupCommand.self, SystemRestoreCommand.self, SystemMoveCommand.self,
             SystemUninstallCommand.self, SystemLogLevelCommand.self,
@@ -16,10 +16,10 @@ struct SystemCommand: AsyncParsableCommand {
 /// `covey system df`.
 struct SystemDiskCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "df", abstract: "Say what the node's disk is used for.",
+        commandName: "df", abstract: "Show the node's disk usage.",
         discussion: """
-            RECLAIMABLE is what nothing needs: of images and blobs `covey image prune --all` gives it back, of the
-            others rm: kernels of no machine, volumes that are attached to none, machines that are stopped.
+            RECLAIMABLE is space used by unused resources. Free images and blobs with `covey image prune --all`. \
+            Delete unused kernels, unattached volumes and stopped VMs with their rm commands.
 
             Example: covey system df
             """)

@@ -6,17 +6,17 @@ internal import CoveyModel
 struct SystemLogLevelCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "log-level",
-        abstract: "Say what the daemon logs, or have it log more or less until it is restarted.",
+        abstract: "Show or temporarily change the daemon's log level.",
         discussion: """
-            The levels are trace, debug, info, notice, warning, error and critical; `default` is what its configuration
-            says, and so it is again after a restart or when the daemon is told to read its configuration.
+            The levels are trace, debug, info, notice, warning, error and critical. `default` restores the configured \
+            level, as does a restart or a configuration reload.
 
             Example: covey system log-level debug
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "From which severity on; without it nothing is changed.")
+    @Argument(help: "The new level. Omit it to show the current one.")
     var level: Choice?
 
     /// A level, or the configuration's.

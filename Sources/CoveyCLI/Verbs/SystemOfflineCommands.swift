@@ -4,13 +4,13 @@ internal import CoveyModel
 
 /// Names a root whose daemon does not run.
 struct RootOptions: ParsableArguments, Sendable {
-    @Option(help: "The daemon's root folder (COVEY_ROOT).", completion: .directory)
+    @Option(help: "The daemon's root directory (COVEY_ROOT).", completion: .directory)
     var root: String?
 
     @Option(help: "The daemon's configuration file (COVEY_CONFIG).", completion: .file())
     var config: String?
 
-    @Option(help: "The daemon's store, where the configuration does not say: sqlite or etcd://….")
+    @Option(help: "The daemon's store, if not set in the configuration: sqlite or etcd://….")
     var store: String?
 
     /// What the configuration says of it.
@@ -27,7 +27,7 @@ struct RootOptions: ParsableArguments, Sendable {
     var actions: OfflineActions {
         get throws(CoveyError) {
             guard let actions = CommandLineProgram.offline else {
-                throw CoveyError(.unsupported, "this program knows no stores", remedy: "use covey")
+                throw CoveyError(.unsupported, "this binary cannot open a store", remedy: "use covey")
             }
             return actions
         }
@@ -37,14 +37,15 @@ struct RootOptions: ParsableArguments, Sendable {
 /// `covey system restore`.
 struct SystemRestoreCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Put a backup in place of a daemon's state; the daemon must not run.",
+        commandName: "restore", abstract: "Restore the daemon's state from a backup. The daemon must be stopped.",
         discussion: """
-            A new root becomes the one that the backup was taken of. All daemons of the store must be stopped.
+            A new root directory takes the identity of the one that was backed up. All daemons that use the store must \
+            be stopped.
 
-            With `store: etcd` the file may also be a snapshot of etcd, as state/etcd.snapshots has them: the daemon's own
-            member begins a new etcd with it. With --survivor it goes on with what it has itself, when the other members
-            are gone for good; both are refused while another member answers. The other members are of before then:
-            `covey system uninstall` on their hosts, and they join as new ones.
+            With `store: etcd`, the file can also be an etcd snapshot from state/etcd.snapshots; the daemon's managed \
+            member starts a new etcd cluster from it. If the other members are permanently lost, --survivor starts one \
+            from this member's current data instead. Both are refused while another member responds. Afterwards, run \
+            `covey system uninstall` on the other members' hosts and join them again.
 
             Example: covey system restore /var/backups/covey-2026-01-31 --root /srv/covey
             """)
@@ -52,18 +53,20 @@ struct SystemRestoreCommand: Verb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var place: RootOptions
 
-    @Argument(help: "A file that `covey system backup` has written, or a snapshot of etcd.", completion: .file())
+    @Argument(help: "A file written by `covey system backup`, or an etcd snapshot.", completion: .file())
     var file: String?
 
-    @Flag(help: "Throw away the state that is there.")
+    @Flag(help: "Discard the existing state.")
     var replace = false
 
-    @Flag(help: "Let the daemon's own etcd member go on without the others, which are gone for good.")
+    @Flag(help: "Recover the managed etcd member after all other members are permanently lost.")
     var survivor = false
 
     func validate() throws {
-        if survivor == (file != nil) { throw ValidationError("name a file, or give --survivor") }
-        if survivor && replace { throw ValidationError("--survivor keeps what is there: it goes without --replace") }
+        if survivor == (file != nil) { throw ValidationError("specify either a file or --survivor") }
+        if survivor && replace {
+            throw ValidationError("--survivor keeps the existing state and cannot be used with --replace")
+        }
     }
 
     func perform() async throws -> Int32 {
@@ -76,10 +79,10 @@ struct SystemRestoreCommand: Verb {
 /// `covey system move`.
 struct SystemMoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "move", abstract: "Move a daemon's state to another store; the daemon must not run.",
+        commandName: "move", abstract: "Move the daemon's state to another store. The daemon must be stopped.",
         discussion: """
-            Machines go on meanwhile. Whenever it is ended, the state is in one of the two stores, the daemon starts on
-            that one alone, and the same command goes on. Afterwards the setting `store` has to name the new one.
+            VMs keep running. If the move is interrupted, exactly one of the two stores has the state and the daemon \
+            starts only with that one; run the command again to finish. Afterwards, set `store` to the new store.
 
             Example: covey system move --to etcd://10.0.0.1:2379,10.0.0.2:2379 --root /srv/covey
             """)
@@ -87,12 +90,12 @@ struct SystemMoveCommand: Verb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var place: RootOptions
 
-    @Option(help: "Where to: sqlite, or etcd://HOST:PORT,HOST:PORT/PREFIX?ca=FILE&cert=FILE&key=FILE.")
+    @Option(help: "Target store: sqlite, etcd, or etcd://HOST:PORT,HOST:PORT/PREFIX?ca=FILE&cert=FILE&key=FILE.")
     var to: String
 
     func perform() async throws -> Int32 {
         guard to == "sqlite" || to == "etcd" || to.hasPrefix("etcd://") else {
-            throw ValidationError("--to is none of sqlite, etcd and etcd://HOST:PORT")
+            throw ValidationError("--to must be sqlite, etcd or etcd://HOST:PORT")
         }
         let moved = try await place.actions.move(try place.resolved(), to == "sqlite" ? nil : to)
         try global.printed.object(moved, name: moved.to)
@@ -104,12 +107,12 @@ struct SystemMoveCommand: Verb {
 /// `covey system uninstall`.
 struct SystemUninstallCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "uninstall", abstract: "Take back what a daemon has changed of its host; it must not run.",
+        commandName: "uninstall", abstract: "Undo the daemon's changes to the host. The daemon must be stopped.",
         discussion: """
-            Bridges, taps, firewall rules and the resolver's file go, and settings become what they were. What is stored
-            stays: machines, images and volumes are there when the daemon is started again.
+            Removes bridges, tap devices, firewall rules and the resolver file, and restores host settings. Stored \
+            VMs, images and volumes are kept for the daemon's next start.
 
-            The daemon's own etcd member leaves the others where there are some, which must have a quorum without it.
+            A managed etcd member leaves its cluster. The remaining members must have a quorum without it.
 
             Example: covey system uninstall --root /srv/covey
             """)

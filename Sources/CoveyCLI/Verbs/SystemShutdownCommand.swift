@@ -6,25 +6,25 @@ internal import CoveySystem
 /// `covey system shutdown`.
 struct SystemShutdownCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "shutdown", abstract: "Stop all machines, since the host goes down.",
+        commandName: "shutdown", abstract: "Stop all VMs before a host shutdown.",
         discussion: """
-            Each machine is asked to go down, all at once, and forced when the time is nearly over. It comes back when the
-            host has booted again, or stays down where its --on-host-shutdown says so. The unit covey-machines.service does
-            this at each shutdown of the host. Where the host stays up after all, --cancel brings them back.
+            All VMs are shut down in parallel, and killed shortly before the deadline. They start again after the host \
+            boots, unless their --on-host-shutdown is stay-down. covey-machines.service runs this command at every \
+            host shutdown. If the host does not shut down, use --cancel to start them again.
 
             Example: covey system shutdown --deadline 60s
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "All is over by then, such as 60s (80s).")
+    @Option(help: "Time limit for the whole shutdown (default: 80s).")
     var deadline: DurationArgument?
 
-    @Flag(help: "The host stays up: bring back what was stopped.")
+    @Flag(help: "Start the VMs that a shutdown stopped.")
     var cancel = false
 
     func validate() throws {
-        if cancel && deadline != nil { throw ValidationError("--cancel goes without --deadline") }
+        if cancel && deadline != nil { throw ValidationError("--cancel cannot be used with --deadline") }
     }
 
     func perform() async throws -> Int32 {
@@ -33,7 +33,7 @@ struct SystemShutdownCommand: Verb {
             let columns: [Column<MachineShutdown>] = [
                 Column("NAME") { $0.name },
                 Column("STATE") {
-                    cancel ? "coming back" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), left"
+                    cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
                 },
             ]
             try global.printed.list(ends, columns) { $0.name }
@@ -41,8 +41,8 @@ struct SystemShutdownCommand: Verb {
             guard !left.isEmpty else { return 0 }
             throw CoveyError(
                 .deadline,
-                "\(left.count == 1 ? "a machine has" : "\(left.count) machines have") not stopped in time: "
-                    + left.joined(separator: ", "), remedy: "the host ends them when it goes down")
+                "\(left.count == 1 ? "1 VM has" : "\(left.count) VMs have") not stopped in time: "
+                    + left.joined(separator: ", "), remedy: "they will be killed when the host shuts down")
         }
     }
 }

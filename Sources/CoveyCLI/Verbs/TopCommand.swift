@@ -7,25 +7,25 @@ internal import Glibc
 /// `covey top`.
 struct TopCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "top", abstract: "Watch what machines use.",
+        commandName: "top", abstract: "Show live resource usage of VMs.",
         discussion: """
-            In a terminal it goes on until q or Ctrl-C; elsewhere, and with another --output, it looks once. Rates are those \
-            since the look before.
+            On a terminal, refreshes until you press q or Ctrl-C. Otherwise, or with another --output, prints one \
+            sample. Rates are measured between samples.
 
             Example: covey top
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How long from one look to the next.")
+    @Option(help: "Time between samples.")
     var interval: DurationArgument?
 
-    @Argument(help: "The machines; all that run where none is named.")
+    @Argument(help: "The VMs (default: all running VMs).")
     var vms: [String] = []
 
     func validate() throws {
         if let interval, interval.duration < .milliseconds(100) {
-            throw ValidationError("--interval is at least 100ms")
+            throw ValidationError("--interval must be at least 100ms")
         }
     }
 
@@ -109,7 +109,7 @@ struct TopCommand: Verb {
         let sorted = TopColumns.sorted(uses, before: before)
         let table = try Output(format: .table).text(sorted, TopColumns.all(before: before)) { $0.name }
         var lines = table.split(separator: "\n", omittingEmptySubsequences: false).map { String($0) }
-        lines.insert("covey top   \(uses.count) \(uses.count == 1 ? "machine" : "machines")   q ends", at: 0)
+        lines.insert("covey top   \(uses.count) \(uses.count == 1 ? "VM" : "VMs")   q quits", at: 0)
         // Each line over the one before, without a blank screen in between.
         let shown = lines.prefix(max(1, size.rows - 1)).map { $0.prefix(size.columns) + "\u{1B}[K\r\n" }.joined()
         try await session.write(Array("\u{1B}[H\(shown)\u{1B}[J".utf8))

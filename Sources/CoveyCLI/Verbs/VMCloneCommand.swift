@@ -5,23 +5,23 @@ internal import CoveyModel
 /// `covey vm clone`.
 struct VMCloneCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "clone", abstract: "Make another machine of one that is stopped, with a copy of its disk.",
+        commandName: "clone", abstract: "Create a VM from a copy of a stopped VM's disk.",
         discussion: """
-            The copy has a name, addresses, host keys and a machine id of its own. Ports of the host stay with the \
-            source, and so do volumes that it may write to. It is made stopped; --start starts it.
+            The clone gets its own name, addresses, SSH host keys and machine ID. Published ports and writable volumes \
+            are not copied. The clone stays stopped unless --start is given.
 
             Example: covey vm stop web && covey vm clone web shop --start
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Start it, and return when it is ready.")
+    @Flag(help: "Start the clone and wait until it is ready.")
     var start = false
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
-    @Argument(help: "The new machine's name: 1 to 63 of a-z, 0-9 and -.")
+    @Argument(help: "Name of the clone: 1 to 63 characters of a-z, 0-9 and -.")
     var new: String
 
     func perform() async throws -> Int32 {
@@ -29,7 +29,7 @@ struct VMCloneCommand: Verb {
             let made = try await client.cloneMachine(vm, as: new)
             try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
             if !global.quiet {
-                for sentence in made.left { Standard.error("covey: left out: \(sentence)\n") }
+                for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }
             }
             let id = made.mutation.subject.metadata.id.description
             if start {

@@ -6,10 +6,10 @@ internal import CoveyModel
 /// `covey vm create`.
 struct VMCreateCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Make and start a machine, and return when it is ready.",
+        commandName: "create", abstract: "Create and start a VM, and wait until it is ready.",
         discussion: """
-            With --dry-run nothing is made or fetched: values, name, kernel, networks, volumes and ports are checked, \
-            and the machine is printed as it would be made.
+            With --dry-run, nothing is created or pulled: the options, name, kernel, networks, volumes and ports are \
+            validated, and the resulting VM is printed.
 
             Example: covey vm create --name web --memory 512M debian
             Example: covey vm create --dry-run --volume data:/data -o json debian
@@ -19,10 +19,10 @@ struct VMCreateCommand: Verb {
     @OptionGroup var process: CommandOptions
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Do not wait, as --wait created.")
+    @Flag(name: .shortAndLong, help: "Do not wait; same as --wait created.")
     var detach = false
 
-    @Flag(name: .customLong("dry-run"), help: "Only check it, and print the machine that would be made.")
+    @Flag(name: .customLong("dry-run"), help: "Validate the request and print the VM without creating it.")
     var dryRun = false
 
     @Argument(help: "The image, such as debian or busybox.")

@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey vm explain`.
 struct VMExplainCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "explain", abstract: "Say why a machine is in its state, and what would change that.",
+        commandName: "explain", abstract: "Explain a VM's current state and suggest next steps.",
         discussion: "Example: covey vm explain web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {

@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey vm inspect`.
 struct VMInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a machine.",
+        commandName: "inspect", abstract: "Show the details of a VM.",
         discussion: "Example: covey vm inspect -o json web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {

@@ -5,15 +5,15 @@ internal import CoveyModel
 /// `covey vm kill`.
 struct VMKillCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "kill", abstract: "End machines at once, or send a signal to their programs.",
+        commandName: "kill", abstract: "Kill VMs, or send a signal to their commands.",
         discussion: "Example: covey vm kill --signal HUP web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .shortAndLong, help: "A signal for the machine's program; KILL ends the machine.")
+    @Option(name: .shortAndLong, help: "Signal to send to the VM's command; KILL kills the VM.")
     var signal: SignalArgument?
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform() async throws -> Int32 {

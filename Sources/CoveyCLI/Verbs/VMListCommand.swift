@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey vm ls`.
 struct VMListCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ls", abstract: "List machines.", discussion: "Example: covey vm ls -l tier=web",
+        commandName: "ls", abstract: "List VMs.", discussion: "Example: covey vm ls -l tier=web",
         aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: [.customShort("l"), .customLong("label")], help: "Only those with the label KEY=VALUE.")
+    @Option(name: [.customShort("l"), .customLong("label")], help: "List only VMs with the label KEY=VALUE.")
     var labels: [KeyValue] = []
 
     func perform() async throws -> Int32 {

@@ -5,20 +5,20 @@ internal import CoveyModel
 /// `covey vm pause`.
 struct VMPauseCommand: MachineVerb {
     static let configuration = CommandConfiguration(
-        commandName: "pause", abstract: "Stop the CPUs of machines; what runs in them stands still.",
+        commandName: "pause", abstract: "Pause VMs.",
         discussion: """
-            Memory and connections stay; exec, cp and ssh are refused until it is resumed, and those that go on wait.
-            A pause outlives the daemon. stop, kill and rm work as ever.
+            A paused VM keeps its memory and connections. New exec, cp and ssh sessions are refused, and open ones \
+            wait until it resumes. It stays paused across daemon restarts. stop, kill and rm still work.
 
             Example: covey vm pause web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {

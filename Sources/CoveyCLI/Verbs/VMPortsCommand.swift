@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey vm ports`.
 struct VMPortsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "ports", abstract: "Show what listens in a machine and where it is reached.",
+        commandName: "ports", abstract: "List a VM's listening and published ports.",
         discussion: "Example: covey vm ports web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {
@@ -21,7 +21,8 @@ struct VMPortsCommand: Verb {
                 listening = try await client.listeningPorts(machine.metadata.id.description)
             } catch let error as CoveyError where [.conflict, .unavailable, .unsupported].contains(error.code) {
                 // What is published is known without the guest.
-                Standard.error("covey: what listens in vm \(machine.metadata.name) is not known: \(error.message)\n")
+                Standard.error(
+                    "covey: cannot list the listening ports of vm \(machine.metadata.name): \(error.message)\n")
             }
             let columns: [Column<MachinePort>] = [
                 Column("PORT") { "\($0.port)/\($0.transport.rawValue)" },

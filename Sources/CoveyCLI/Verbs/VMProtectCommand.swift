@@ -5,19 +5,19 @@ internal import CoveyModel
 /// `covey vm protect`.
 struct VMProtectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "protect", abstract: "Keep machines from being deleted, also by force.",
+        commandName: "protect", abstract: "Protect VMs from deletion, including forced deletion.",
         discussion: """
-            Everything else can still be done to them. --off takes it back; `vm inspect` shows it.
+            All other commands still work on a protected VM. `vm inspect` shows the protection, and --off removes it.
 
             Example: covey vm protect web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Let them be deleted again.")
+    @Flag(help: "Remove the protection.")
     var off = false
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform() async throws -> Int32 {

@@ -5,15 +5,15 @@ internal import CoveyModel
 /// `covey vm rm`.
 struct VMRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete machines with their disks.", discussion: "Example: covey vm rm -f web",
+        commandName: "rm", abstract: "Delete VMs and their disks.", discussion: "Example: covey vm rm -f web",
         aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Also while they run.")
+    @Flag(name: .shortAndLong, help: "Delete VMs even if they are running.")
     var force = false
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform() async throws -> Int32 {

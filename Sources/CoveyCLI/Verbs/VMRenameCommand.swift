@@ -5,19 +5,19 @@ internal import CoveyModel
 /// `covey vm rename`.
 struct VMRenameCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rename", abstract: "Give a machine another name.",
+        commandName: "rename", abstract: "Rename a VM.",
         discussion: """
-            Also while it runs: NEW.vm leads to it at once, OLD.vm to nobody, and its host name follows.
+            The VM can be running. Its DNS name changes from OLD.vm to NEW.vm, and its host name is updated.
 
             Example: covey vm rename web shop
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var old: String
 
-    @Argument(help: "Its new name: 1 to 63 of a-z, 0-9 and -.")
+    @Argument(help: "New name: 1 to 63 characters of a-z, 0-9 and -.")
     var new: String
 
     func perform() async throws -> Int32 {

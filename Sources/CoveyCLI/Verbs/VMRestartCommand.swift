@@ -9,13 +9,13 @@ struct VMRestartCommand: MachineVerb {
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Option(name: .shortAndLong, help: "How long the guest may take to stop before it is forced, such as 30s.")
+    @Option(name: .shortAndLong, help: "Time to wait for the guest to stop before killing it, such as 30s.")
     var time: GracePeriod?
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {

@@ -5,19 +5,19 @@ internal import CoveyModel
 /// `covey vm resume`.
 struct VMResumeCommand: MachineVerb {
     static let configuration = CommandConfiguration(
-        commandName: "resume", abstract: "Let paused and suspended machines go on.",
+        commandName: "resume", abstract: "Resume paused or suspended VMs.",
         discussion: """
-            What runs in them goes on where it stood, and their clocks are set.
+            Processes continue from where they were paused, and the guest's clock is corrected.
 
             Example: covey vm resume web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {

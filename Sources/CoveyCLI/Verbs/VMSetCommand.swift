@@ -5,11 +5,11 @@ internal import CoveyModel
 /// `covey vm set`.
 struct VMSetCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Change a machine, and say field by field when that comes about.",
+        commandName: "set", abstract: "Update a VM and show when each change takes effect.",
         discussion: """
-            Labels, description, policies, ports and limits change at once; the disk grows, and volumes come and \
-            go, while the machine runs, where its driver can; CPUs, memory and environment are there after its next \
-            start; networks change while it is stopped. --dry-run says which is which without changing anything.
+            Labels, description, policies, ports and limits apply immediately. If the driver supports it, so do disk \
+            growth and volume changes. CPUs, memory and environment apply at the next start. Networks can be changed \
+            only while the VM is stopped.
 
             Example: covey vm set web --disk 20G --memory 1G --label tier=web --label old-
             Example: covey vm set web --egress 'example.com:443' --publish 8080:80 --unpublish 9090
@@ -20,14 +20,14 @@ struct VMSetCommand: Verb {
 
     @OptionGroup var changes: MachineChangeOptions
 
-    @Flag(name: .customLong("dry-run"), help: "Only check it, and say what would change when.")
+    @Flag(name: .customLong("dry-run"), help: "Validate and show the changes without applying them.")
     var dryRun = false
 
     @Option(
-        help: "Only where the machine is at this revision (metadata.revision); a conflict where it has changed since.")
+        help: "Fail with a conflict unless the VM's metadata.revision has this value.")
     var revision: Int64?
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func validate() throws {
@@ -35,7 +35,7 @@ struct VMSetCommand: Verb {
         // What cannot be is told with its remedy when it is done.
         do { isEmpty = try change().isEmpty } catch is CoveyError { isEmpty = false }
         if isEmpty {
-            throw ValidationError("say what to change: --cpus, --memory, --disk, --label, --egress and others (--help)")
+            throw ValidationError("nothing to change: specify an option such as --cpus, --memory, --disk or --label")
         }
     }
 

@@ -5,9 +5,9 @@ internal import CoveyModel
 /// `covey vm start`.
 struct VMStartCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "start", abstract: "Start machines.",
+        commandName: "start", abstract: "Start VMs.",
         discussion: """
-            A suspended machine goes on where it was.
+            A suspended VM resumes from its saved memory.
 
             Example: covey vm start web
             """)
@@ -17,13 +17,13 @@ struct VMStartCommand: Verb {
     @Option(help: "What to wait for: created, running or ready.")
     var wait: CreateGoal = .ready
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Flag(help: "Boot, and drop the memory that a suspend has kept.")
+    @Flag(help: "Discard the saved memory of a suspended VM and boot it.")
     var cold = false
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform() async throws -> Int32 {

@@ -5,34 +5,33 @@ internal import CoveyModel
 /// `covey vm stats`.
 struct VMStatsCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "stats", abstract: "Show what machines use: CPU, memory, disk and network.",
+        commandName: "stats", abstract: "Show CPU, memory, disk and network usage of VMs.",
         discussion: """
-            Figures count from the machine's start; CPU is what was used within the last second. \
-            MEMORY is what its VMM has on the host, SHARED what of it is of the template that copies made by fork have in \
-            common: the rest is its own. What the templates take is said below, each counted once. JSON has the figures \
-            as they are, one document for each look.
+            Counters start when the VM starts; CPU is measured over the last second. MEMORY is the VMM's memory use on \
+            the host. SHARED is the part that forked VMs share through a template; the templates' total is printed \
+            below the table. JSON output has the raw counters, one document per sample.
 
             Example: covey vm stats --watch web
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Go on until Ctrl-C.")
+    @Flag(name: .shortAndLong, help: "Keep printing samples until Ctrl-C.")
     var watch = false
 
     @Flag(help: "Print one sample; this is the default.")
     var noStream = false
 
-    @Option(help: "How long from one look to the next.")
+    @Option(help: "Time between samples.")
     var interval: DurationArgument?
 
-    @Argument(help: "The machines; all that run where none is named.")
+    @Argument(help: "The VMs (default: all running VMs).")
     var vms: [String] = []
 
     func validate() throws {
-        if watch && noStream { throw ValidationError("--watch and --no-stream exclude each other") }
+        if watch && noStream { throw ValidationError("--watch cannot be used with --no-stream") }
         if let interval, interval.duration < .milliseconds(100) {
-            throw ValidationError("--interval is at least 100ms")
+            throw ValidationError("--interval must be at least 100ms")
         }
     }
 

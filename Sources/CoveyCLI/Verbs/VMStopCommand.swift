@@ -11,13 +11,13 @@ struct VMStopCommand: Verb {
 
     @Option(
         name: [.short, .long, .customLong("time")],
-        help: "How long the guest may take before it is forced, such as 30s.")
+        help: "Time to wait for the guest to stop before killing it, such as 30s.")
     var timeout: GracePeriod?
 
-    @Flag(name: .shortAndLong, help: "Do not ask the guest.")
+    @Flag(name: .shortAndLong, help: "Kill the VM without a graceful shutdown.")
     var force = false
 
-    @Argument(help: "The machines.")
+    @Argument(help: "The VMs.")
     var vms: [String]
 
     func perform() async throws -> Int32 {

@@ -5,12 +5,12 @@ internal import CoveyModel
 /// `covey vm timeline`.
 struct VMTimelineCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "timeline", abstract: "Show where the time of the last start went.",
+        commandName: "timeline", abstract: "Show the duration of each stage of a VM's last start.",
         discussion: "Example: covey vm timeline web")
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {
@@ -32,7 +32,7 @@ enum TimelineDrawing {
 
     static func text(_ stages: [TimelineStage]) -> String {
         let total = stages.reduce(0) { $0 + $1.milliseconds }
-        guard total > 0 else { return "there was no start yet\n" }
+        guard total > 0 else { return "the VM has not been started yet\n" }
         var table = Table("STAGE", "MS", "")
         var before: Int64 = 0
         for stage in stages {

@@ -6,22 +6,22 @@ internal import CoveyModel
 struct VMWaitCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "wait",
-        abstract: "Wait until a machine is running, ready, stopped or deleted, or its program ended.",
+        abstract: "Wait until a VM is running, ready, stopped or deleted, or its command exits.",
         discussion: """
-            With --for exit the exit code of the machine's program is printed, and is this command's own.
+            With --for exit, prints the exit code of the VM's command and exits with the same code.
 
             Example: covey vm wait web --for stopped --timeout 10m
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(name: .customLong("for"), help: "What to wait for: running, ready, stopped, exit or deleted.")
+    @Option(name: .customLong("for"), help: "State to wait for.")
     var goal: WaitGoal
 
-    @Option(help: "How long to wait, such as 90s.")
+    @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {

@@ -11,12 +11,12 @@ private struct Versions: Encodable {
 /// `covey version`.
 struct VersionCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "version", abstract: "Print the versions of this program and of the daemon.",
+        commandName: "version", abstract: "Show the client and daemon versions.",
         discussion: "Example: covey version -o json")
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(help: "Do not ask the daemon.")
+    @Flag(help: "Show only the client version.")
     var client = false
 
     func perform() async throws -> Int32 {

@@ -5,10 +5,10 @@ internal import CoveyModel
 /// `covey volume attach`.
 struct VolumeAttachCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "attach", abstract: "Give a volume to a machine.",
+        commandName: "attach", abstract: "Attach a volume to a VM.",
         discussion: """
-            One machine may write to a volume, or any number may read it. A machine that runs sees it at once, where its \
-            driver and kernel can, and else from its next start on.
+            A volume can have one writer or any number of readers. It is hot-plugged into a running VM if the driver \
+            and kernel support that, and otherwise attached at the next start.
 
             Example: covey volume attach data web:/var/lib/data
             """)
@@ -18,7 +18,7 @@ struct VolumeAttachCommand: Verb {
     @Argument(help: "The volume.")
     var volume: String
 
-    @Argument(help: "The machine and the path, as VM:PATH or VM:PATH:ro.")
+    @Argument(help: "The VM and mount point, as VM:PATH or VM:PATH:ro.")
     var place: VolumePlace
 
     func perform() async throws -> Int32 {
@@ -30,7 +30,8 @@ struct VolumeAttachCommand: Verb {
                 let change = FieldChange(field: "volumes.\(both.volume.metadata.name)", from: nil, to: place.path)
                 try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
             } else if both.machine.isUp, !both.machine.status.volumes.contains(both.volume.metadata.id), !global.quiet {
-                Standard.error("covey: vm \(name) runs, and sees the volume after: covey vm restart \(name)\n")
+                Standard.error(
+                    "covey: vm \(name) is running and needs a restart to use the volume: covey vm restart \(name)\n")
             }
             try global.printed.mutated(both.volume, name: both.volume.metadata.name)
             return 0
@@ -41,9 +42,10 @@ struct VolumeAttachCommand: Verb {
 /// `covey volume detach`.
 struct VolumeDetachCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "detach", abstract: "Take a volume from a machine.",
+        commandName: "detach", abstract: "Detach a volume from a VM.",
         discussion: """
-            In a machine that runs it is unmounted first; one that is in use there is refused, and says by what.
+            In a running VM, the volume is unmounted first. If it is busy, the command fails and reports what is using \
+            it.
 
             Example: covey volume detach data web
             """)
@@ -53,7 +55,7 @@ struct VolumeDetachCommand: Verb {
     @Argument(help: "The volume.")
     var volume: String
 
-    @Argument(help: "The machine.")
+    @Argument(help: "The VM.")
     var vm: String
 
     func perform() async throws -> Int32 {

@@ -5,7 +5,7 @@ internal import CoveyModel
 /// `covey volume`.
 struct VolumeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "volume", abstract: "Disks that outlive machines.", discussion: "Example: covey volume ls",
+        commandName: "volume", abstract: "Manage persistent volumes.", discussion: "Example: covey volume ls",
         subcommands: [
             VolumeListCommand.self, VolumeCreateCommand.self, VolumeAttachCommand.self, VolumeDetachCommand.self,
             VolumeResizeCommand.self, VolumeSnapshotCommand.self, VolumeInspectCommand.self,
@@ -41,25 +41,25 @@ struct VolumeListCommand: Verb {
 /// `covey volume create`.
 struct VolumeCreateCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Make a volume.",
+        commandName: "create", abstract: "Create a volume.",
         discussion: """
-            It holds an empty ext4 that machines mount, or with --raw nothing.
+            The volume is formatted as ext4 unless --raw is given.
 
             Example: covey volume create data --size 10G
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Its size, such as 10G; what is not written takes no space.")
+    @Option(help: "Size, such as 10G. Space is allocated on write.")
     var size: ByteCount
 
-    @Flag(help: "Without a file system.")
+    @Flag(help: "Do not create a file system.")
     var raw = false
 
-    @Option(name: [.long, .customShort("l")], help: "A label, as KEY=VALUE.")
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
-    @Argument(help: "Its name.")
+    @Argument(help: "The name.")
     var name: String
 
     func perform() async throws -> Int32 {
@@ -76,7 +76,7 @@ struct VolumeCreateCommand: Verb {
 /// `covey volume inspect`.
 struct VolumeInspectCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "inspect", abstract: "Print all that is known of a volume.",
+        commandName: "inspect", abstract: "Show the details of a volume.",
         discussion: "Example: covey volume inspect data")
 
     @OptionGroup var global: GlobalOptions
@@ -96,7 +96,7 @@ struct VolumeInspectCommand: Verb {
 /// `covey volume rm`.
 struct VolumeRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "rm", abstract: "Delete volumes with their content.", discussion: "Example: covey volume rm data",
+        commandName: "rm", abstract: "Delete volumes and their data.", discussion: "Example: covey volume rm data",
         aliases: ["delete"])
 
     @OptionGroup var global: GlobalOptions
@@ -118,16 +118,16 @@ struct VolumeRemoveCommand: Verb {
 /// `covey volume resize`.
 struct VolumeResizeCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "resize", abstract: "Make a volume larger.",
+        commandName: "resize", abstract: "Grow a volume.",
         discussion: """
-            A machine sees the new size at its next start, and its file system grows with it.
+            A VM sees the new size at its next start, when the file system is grown too.
 
             Example: covey volume resize data --size 20G
             """)
 
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "Its new size.")
+    @Option(help: "The new size.")
     var size: ByteCount
 
     @Argument(help: "The volume.")
@@ -146,9 +146,9 @@ struct VolumeResizeCommand: Verb {
 /// `covey volume snapshot`.
 struct VolumeSnapshotCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "snapshot", abstract: "Copy a volume that no running machine writes to.",
+        commandName: "snapshot", abstract: "Copy a volume that no running VM has mounted read-write.",
         discussion: """
-            Where the daemon's file system can share blocks, the copy takes no time and no space.
+            If the daemon's file system supports reflinks, the copy is instant and initially uses no extra space.
 
             Example: covey volume snapshot data data-monday
             """)

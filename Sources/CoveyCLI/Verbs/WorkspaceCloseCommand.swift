@@ -5,10 +5,10 @@ internal import CoveyModel
 /// `covey workspace close`.
 struct WorkspaceCloseCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "close", abstract: "Delete a workspace's machine, when all its work was pulled.",
+        commandName: "close", abstract: "Close a workspace and delete its VM.",
         discussion: """
-            With work that was not pulled it is refused, unless -f gives that up. What was pulled stays: branches as they \
-            are, and what no branch has under refs/covey-closed.
+            Fails if the VM has work that was not pulled, unless -f is given. Pulled branches are kept, and pulled \
+            commits that are on no branch are kept under refs/covey-closed.
 
             Example: covey workspace close app
             """)
@@ -17,7 +17,7 @@ struct WorkspaceCloseCommand: Verb {
     @OptionGroup var chosen: WorkspaceOptions
     @OptionGroup var limit: WorkspaceLimit
 
-    @Flag(name: .shortAndLong, help: "Also with work that was not pulled, or that cannot be looked at.")
+    @Flag(name: .shortAndLong, help: "Close even if work has not been pulled or cannot be checked.")
     var force = false
 
     func perform() async throws -> Int32 {
@@ -28,7 +28,7 @@ struct WorkspaceCloseCommand: Verb {
                     let asked = try await client.deleteMachine(id, force: true)
                     try await client.finishShowing(asked.operation, quiet: global.quiet)
                 } else {
-                    note("machine \(session.workspace.name) was gone already")
+                    note("vm \(session.workspace.name) was already deleted")
                 }
                 for part in try await session.parts() {
                     try await WorkspaceRemains(part: part).settle(session.workspace.machineID) { note($0) }
@@ -44,8 +44,9 @@ struct WorkspaceCloseCommand: Verb {
             let name = session.workspace.machine ?? session.workspace.name
             throw CoveyError(
                 .conflict,
-                "machine \(name) is \(session.workspace.phase?.rawValue ?? "gone"), and its work cannot be looked at",
-                remedy: "start it: covey vm start \(name), or give its work up: covey workspace close -f")
+                "vm \(name) is \(session.workspace.phase?.rawValue ?? "gone"), so it cannot be checked for "
+                    + "unpulled work",
+                remedy: "start it (covey vm start \(name)), or discard its work: covey workspace close -f")
         }
         let works = try await session.read(most: limit.maxSize)
         var unpulled: [String] = []
@@ -55,9 +56,9 @@ struct WorkspaceCloseCommand: Verb {
                 .conflict,
                 "workspace \(session.workspace.name) has work that was not pulled: \(unpulled.joined(separator: ", "))",
                 remedy: works.allSatisfy(\.inner.isEmpty)
-                    ? "pull it: covey workspace pull, or give it up: covey workspace close -f"
-                    : "no pull brings repositories that the machine made: copy them (covey cp) and remove them there, "
-                        + "or give them up: covey workspace close -f")
+                    ? "pull it (covey workspace pull), or discard it: covey workspace close -f"
+                    : "repositories created in the VM are not pulled: copy them out (covey cp) and delete "
+                        + "them in the VM, or discard them: covey workspace close -f")
         }
     }
 }

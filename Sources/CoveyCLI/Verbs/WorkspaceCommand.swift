@@ -7,10 +7,10 @@ internal import CoveySystem
 /// `covey workspace`.
 struct WorkspaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "workspace", abstract: "Machines for git checkouts.",
+        commandName: "workspace", abstract: "Work on git checkouts in VMs.",
         discussion: """
-            A workspace is a machine with a checkout's files. What is done there comes back as a branch, and nothing of \
-            the checkout is touched.
+            A workspace is a VM with a copy of a git checkout. Changes made in the VM are pulled back as a branch; the \
+            checkout's files are never modified.
 
             Example: covey workspace open && covey ssh app && covey workspace pull
             """,
@@ -22,16 +22,18 @@ struct WorkspaceCommand: AsyncParsableCommand {
 
 /// Which workspace a verb is about.
 struct WorkspaceOptions: ParsableArguments, Sendable {
-    @Option(name: .customShort("C"), help: "A folder of the checkout, instead of this one.", completion: .directory)
+    @Option(
+        name: .customShort("C"), help: "A directory in the checkout (default: the current directory).",
+        completion: .directory)
     var directory = "."
 
-    @Argument(help: "The workspace; the checkout's only one where it is left out.")
+    @Argument(help: "The workspace (default: the checkout's only workspace).")
     var workspace: String?
 }
 
 /// How much may come from a machine.
 struct WorkspaceLimit: ParsableArguments, Sendable {
-    @Option(name: .customLong("max-size"), help: "The most that may come from the machine.")
+    @Option(name: .customLong("max-size"), help: "Maximum amount of data to accept from the VM.")
     var maxSize = ByteCount.gibibytes(1)
 }
 
@@ -89,9 +91,9 @@ struct WorkspaceListCommand: Verb {
 /// `covey workspace diff`.
 struct WorkspaceDiffCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "diff", abstract: "Show what the machine changed since it was opened.",
+        commandName: "diff", abstract: "Show the changes made in a workspace since it was opened.",
         discussion: """
-            Commits and uncommitted work together, as a patch that git apply takes; with -o json the files.
+            Prints committed and uncommitted changes as one patch for git apply. With -o json, lists the changed files.
 
             Example: covey workspace diff --stat
             """)
@@ -100,7 +102,7 @@ struct WorkspaceDiffCommand: Verb {
     @OptionGroup var chosen: WorkspaceOptions
     @OptionGroup var limit: WorkspaceLimit
 
-    @Flag(help: "Only how many lines of which files.")
+    @Flag(help: "Show only the number of changed lines per file.")
     var stat = false
 
     private struct Difference: Encodable {
@@ -171,9 +173,9 @@ struct WorkspaceDiffCommand: Verb {
 struct WorkspaceCredentialsCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "credentials",
-        abstract: "Bring the configured credentials into a workspace again, or remove them.",
+        abstract: "Copy the configured credentials into a workspace again, or remove them.",
         discussion: """
-            They are those that workspace.credentials of ~/.config/covey/config.yaml lists; none where it lists none.
+            Only credentials listed under workspace.credentials in ~/.config/covey/config.yaml are copied.
 
             Example: covey workspace credentials --remove app
             """)
@@ -181,7 +183,7 @@ struct WorkspaceCredentialsCommand: Verb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var chosen: WorkspaceOptions
 
-    @Flag(help: "Take out of the machine what was brought.")
+    @Flag(help: "Remove the copied credentials from the VM.")
     var remove = false
 
     private struct Synced: Encodable {
@@ -199,7 +201,7 @@ struct WorkspaceCredentialsCommand: Verb {
                     remove
                     ? try await sync.remove(settings.credentials)
                     : try await sync.send(settings.credentials, repository: nil)
-                if files.isEmpty { note(remove ? "there were none" : "there are none to bring") }
+                if files.isEmpty { note(remove ? "no credentials to remove" : "no credentials to copy") }
                 if global.printed.format == .table {
                     for file in files { Standard.output("\(file)\n") }
                 } else {

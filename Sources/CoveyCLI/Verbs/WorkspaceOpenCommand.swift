@@ -6,12 +6,12 @@ internal import CoveyModel
 /// `covey workspace open`.
 struct WorkspaceOpenCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "open", abstract: "Give a git checkout a machine with its files.",
+        commandName: "open", abstract: "Create a workspace VM from a git checkout.",
         discussion: """
-            The checked out commit goes along with its history, or its newest 50 commits where there are more than 1000 \
-            or 64 MiB; submodules that are checked out go along at their commits, and files of LFS as pointers. The \
-            machine gets user.name and user.email of the checkout. An image without git takes the files alone, and its \
-            changes come back as one commit. The name is the folder's where none is given.
+            Copies the current commit and its history, limited to the last 50 commits if the history exceeds 1000 \
+            commits or 64 MiB. Checked-out submodules are included, and LFS files are copied as pointers. The VM gets \
+            the checkout's user.name and user.email. If the image has no git, only the files are copied, and changes \
+            are pulled as one commit. The default name is that of the directory.
 
             Example: covey workspace open ~/src/app --image debian --dirty --memory 1G
             """)
@@ -19,33 +19,35 @@ struct WorkspaceOpenCommand: Verb {
     @OptionGroup var machine: MachineOptions
     @OptionGroup var global: GlobalOptions
 
-    @Option(help: "The image; workspace.image of the user's configuration, else debian, where it is left out.")
+    @Option(help: "The image (default: workspace.image from the user configuration, else debian).")
     var image: String?
 
-    @Flag(help: "Take along what is not committed, and untracked files that are not ignored.")
+    @Flag(help: "Include uncommitted changes and untracked files that are not ignored.")
     var dirty = false
 
-    @Option(help: "How many of the newest commits go along; 0 is all.")
+    @Option(help: "Number of recent commits to copy; 0 copies all.")
     var depth: Int?
 
-    @Option(help: "The folder in the machine.")
+    @Option(help: "Path of the checkout in the VM.")
     var path = "/workspace"
 
-    @Flag(name: .customLong("no-credentials"), help: "Bring none of the configured credentials.")
+    @Flag(name: .customLong("no-credentials"), help: "Do not copy the configured credentials.")
     var noCredentials = false
 
-    @Argument(help: "A folder of the checkout; this one where it is left out.", completion: .directory)
+    @Argument(help: "A directory in the checkout (default: the current directory).", completion: .directory)
     var directory = "."
 
     func validate() throws {
-        if machine.noStart { throw ValidationError("a workspace is filled when it runs: --no-start does not go") }
-        if machine.wait != nil {
-            throw ValidationError("a workspace is waited for until it is filled: leave --wait out")
+        if machine.noStart {
+            throw ValidationError("--no-start cannot be used: the VM must run to receive the checkout")
         }
-        if let depth, depth < 0 { throw ValidationError("--depth is a number of commits, or 0 for all") }
+        if machine.wait != nil {
+            throw ValidationError("--wait cannot be used: the command always waits until the checkout is copied")
+        }
+        if let depth, depth < 0 { throw ValidationError("--depth must be a number of commits, or 0 for all") }
         let parts = path.split(separator: "/", omittingEmptySubsequences: false)
         if !path.hasPrefix("/") || path.count < 2 || path.utf8.count > 256 || parts.contains("..") {
-            throw ValidationError("--path is a folder in the machine, such as /workspace")
+            throw ValidationError("--path must be an absolute path in the VM, such as /workspace")
         }
     }
 

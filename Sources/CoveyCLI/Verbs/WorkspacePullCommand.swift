@@ -7,11 +7,12 @@ internal import Glibc
 /// `covey workspace pull`.
 struct WorkspacePullCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "pull", abstract: "Bring the machine's commits back as a branch, and uncommitted work beside it.",
+        commandName: "pull",
+        abstract: "Pull a workspace's commits and uncommitted changes into the checkout's repository.",
         discussion: """
-            The branch is covey/NAME; it only ever goes forward. Uncommitted work is the commit \
-            refs/covey/NAME/machine/uncommitted, which git cherry-pick -n takes, or with --patch a file that git apply \
-            takes. No file, no index and no other branch of the checkout is touched.
+            Commits go to the branch covey/NAME, which is only fast-forwarded. Uncommitted changes become the commit \
+            refs/covey/NAME/machine/uncommitted (for git cherry-pick -n), or with --patch a file (for git apply). The \
+            working tree, index and other branches are not modified.
 
             Example: covey workspace pull && git log covey/app
             """)
@@ -20,10 +21,10 @@ struct WorkspacePullCommand: Verb {
     @OptionGroup var chosen: WorkspaceOptions
     @OptionGroup var limit: WorkspaceLimit
 
-    @Option(help: "The branch that gets the commits; covey/NAME where it is left out.")
+    @Option(help: "Branch to update (default: covey/NAME).")
     var branch: String?
 
-    @Option(help: "Write uncommitted work into a new file.", completion: .file())
+    @Option(help: "Write uncommitted changes to this new patch file.", completion: .file())
     var patch: String?
 
     private struct Pulled: Encodable {
@@ -36,7 +37,7 @@ struct WorkspacePullCommand: Verb {
             try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
                 let branch = try await checked(branch, session) ?? session.names.branch
                 if let patch, try await isThere(patch) {
-                    throw CoveyError(.conflict, "there is a file \(patch) already", remedy: "name a new one")
+                    throw CoveyError(.conflict, "file \(patch) already exists", remedy: "choose another file name")
                 }
                 let pulls = try await session.read(most: limit.maxSize).map { WorkspacePull(work: $0, branch: branch) }
                 // All that came is kept before any branch is looked at.
@@ -48,7 +49,9 @@ struct WorkspacePullCommand: Verb {
                 if let patch { try await write(patch, pulls) }
                 let place = "\(session.workspace.machine ?? session.workspace.name):\(session.workspace.path)"
                 for path in pulls.flatMap(\.work.innerPaths).map({ GuestText.plain($0) }) {
-                    note("\(path) is a repository that the machine made, and stays there: covey cp \(place)/\(path) .")
+                    note(
+                        "\(path) is a repository created in the VM and was not pulled; copy it with: covey cp "
+                            + "\(place)/\(path) .")
                 }
                 try tell(parts, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
                 return 0
@@ -62,7 +65,7 @@ struct WorkspacePullCommand: Verb {
         let answer = try await session.git.run(
             ["check-ref-format", "refs/heads/\(branch)"], in: session.checkout.top)
         guard answer.code == 0, !branch.hasPrefix("-") else {
-            throw CoveyError(.invalid, "\"\(branch)\" is no name of a branch", remedy: "see git check-ref-format")
+            throw CoveyError(.invalid, "\"\(branch)\" is not a valid branch name", remedy: "see git check-ref-format")
         }
         return branch
     }
@@ -80,7 +83,7 @@ struct WorkspacePullCommand: Verb {
             patch += try await work.part.scratch.difference(
                 work.state.head ?? work.part.opened, uncommitted, prefix: prefix)
         }
-        guard !patch.isEmpty else { return note("nothing is uncommitted: \(path) was not written") }
+        guard !patch.isEmpty else { return note("no uncommitted changes: \(path) was not written") }
         let bytes = patch
         try await BlockingPool("covey-workspace").run {
             let file = try openFile(path, [.writeOnly, .create, .exclusive], mode: 0o644)
@@ -106,7 +109,7 @@ struct WorkspacePullCommand: Verb {
             for other in part.others { Standard.output("\(place)also: \(other)\n") }
         }
         if !hasGit, parts.contains(where: { $0.branch != nil }) {
-            note("the image has no git: the machine's files came back as one commit of yours")
+            note("the image has no git: the VM's changes were pulled as one commit with you as author")
         }
     }
 }
@@ -114,10 +117,10 @@ struct WorkspacePullCommand: Verb {
 /// `covey workspace push`.
 struct WorkspacePushCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "push", abstract: "Send the checkout's new commits into the machine as a branch there.",
+        commandName: "push", abstract: "Push the checkout's new commits to a branch in the workspace.",
         discussion: """
-            The branch is host/BRANCH, and only ever goes forward; the machine's files stay as they are. Submodules are \
-            not sent again.
+            The branch is host/BRANCH and is only fast-forwarded. The VM's working tree is not modified, and \
+            submodules are not pushed.
 
             Example: covey workspace push && covey ssh app -- git -C /workspace merge host/main
             """)
@@ -125,7 +128,7 @@ struct WorkspacePushCommand: Verb {
     @OptionGroup var global: GlobalOptions
     @OptionGroup var chosen: WorkspaceOptions
 
-    @Option(help: "The branch in the machine; host/BRANCH where it is left out.")
+    @Option(help: "Branch to update in the VM (default: host/BRANCH).")
     var branch: String?
 
     private struct Pushed: Encodable {
@@ -140,7 +143,7 @@ struct WorkspacePushCommand: Verb {
                 try session.requireRunning()
                 let pushed = try await push(session)
                 if global.printed.format == .table {
-                    Standard.output("branch \(pushed.branch): now \(pushed.commit.prefix(12)) in the machine\n")
+                    Standard.output("branch \(pushed.branch): now \(pushed.commit.prefix(12)) in the VM\n")
                 } else {
                     try global.printed.mutated(pushed, name: pushed.branch)
                 }
@@ -157,13 +160,13 @@ struct WorkspacePushCommand: Verb {
         let branch = self.branch ?? "host/\(own)"
         let valid = try await session.git.run(["check-ref-format", "refs/heads/\(branch)"], in: part.checkout.top)
         guard valid.code == 0, !branch.hasPrefix("-") else {
-            throw CoveyError(.invalid, "\"\(branch)\" is no name of a branch", remedy: "see git check-ref-format")
+            throw CoveyError(.invalid, "\"\(branch)\" is not a valid branch name", remedy: "see git check-ref-format")
         }
         let folder = session.workspace.path
         guard let there = try await GuestFolder(folder, shell: session.shell), there.hasGit else {
             throw CoveyError(
-                .unsupported, "the machine has no repository at \(folder), so that it can take no commits",
-                remedy: "use an image with git, or send files: covey cp")
+                .unsupported, "the VM has no repository at \(folder) to push to",
+                remedy: "use an image with git, or copy files with covey cp")
         }
         let bundle = try await part.scratch.addition(head, besides: [part.base, try await pushedBefore(part)])
         if let bundle { try await there.shell.write(bundle, to: "\(folder)/.git/covey.bundle") }
@@ -172,12 +175,13 @@ struct WorkspacePushCommand: Verb {
         switch answer.code {
         case 0: break
         case 4:
-            throw CoveyError(.conflict, "nothing was pushed: \(answer.reason)", remedy: "name another with --branch")
+            throw CoveyError(
+                .conflict, "nothing was pushed: \(answer.reason)", remedy: "choose another branch with --branch")
         case 5:
             throw CoveyError(
-                .conflict, "the machine's history is too short for these commits: \(answer.reason)",
-                remedy: "open a workspace with all of it: covey workspace open --depth 0")
-        case _: throw CoveyError(.failure, "the machine's git took nothing: \(answer.reason)")
+                .conflict, "the VM's history is too shallow for these commits: \(answer.reason)",
+                remedy: "open a workspace with full history: covey workspace open --depth 0")
+        case _: throw CoveyError(.failure, "git in the VM rejected the push: \(answer.reason)")
         }
         try await part.checkout.set(part.names.pushed, head)
         return Pushed(workspace: session.workspace.name, branch: branch, commit: head)

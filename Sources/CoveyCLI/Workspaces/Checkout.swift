@@ -24,7 +24,8 @@ struct Checkout: Sendable {
         var facts: FileFacts?
         do { facts = try FileFacts(folder) } catch {}
         guard facts != nil else {
-            throw CoveyError(.notFound, "there is no folder \(folder)", remedy: "name a checkout's folder")
+            throw CoveyError(
+                .notFound, "directory \(folder) does not exist", remedy: "specify a directory in a git checkout")
         }
         let found = try await git.run(
             ["rev-parse", "--path-format=absolute", "--show-toplevel", "--git-common-dir", "--show-object-format"],
@@ -32,19 +33,19 @@ struct Checkout: Sendable {
         let lines = found.line.split(separator: "\n", omittingEmptySubsequences: false).map { String($0) }
         guard found.code == 0, lines.count == 3 else {
             throw CoveyError(
-                .invalid, "\(folder) is no git checkout: \(found.reason)",
-                remedy: "name a folder of one: covey workspace open DIR; git init makes one")
+                .invalid, "\(folder) is not a git checkout: \(found.reason)",
+                remedy: "specify a checkout (covey workspace open DIR), or create one with git init")
         }
         top = lines[0]
         commonFolder = lines[1]
         format = lines[2]
         self.git = git
         let paths = try await git.succeed(
-            "looking at \(top)",
+            "inspecting \(top)",
             ["rev-parse", "--path-format=absolute", "--git-path", "objects", "--git-path", "index"], in: top)
         let parts = paths.line.split(separator: "\n", omittingEmptySubsequences: false).map { String($0) }
         guard parts.count == 2 else {
-            throw CoveyError(.unsupported, "\(top): a path with newlines in it is not possible here")
+            throw CoveyError(.unsupported, "\(top): paths with newlines are not supported")
         }
         objects = parts[0]
         index = parts[1]
@@ -55,8 +56,8 @@ struct Checkout: Sendable {
     static func check(owner: UInt32, of top: String, for user: UInt32) throws(CoveyError) {
         guard user == 0, owner != 0 else { return }
         throw CoveyError(
-            .denied, "\(top) belongs to another user, whose repository root's files would break",
-            remedy: "run covey as that user: the daemon's setting socket.group names the group that may use it")
+            .denied, "\(top) belongs to another user, and files created by root would break the repository",
+            remedy: "run covey as that user; the daemon setting socket.group grants access to a group")
     }
 
     /// The commit that is checked out; nil where there is none yet.

@@ -48,9 +48,9 @@ enum KnownCredentials {
             case .named(let name):
                 guard let files = files[name] else {
                     throw CoveyError(
-                        .invalid, "there are no credentials called \(name)",
-                        remedy: "known are \(KnownCredentials.files.keys.sorted().joined(separator: ", ")); "
-                            + "others are listed with from: and to:")
+                        .invalid, "unknown credentials \(name)",
+                        remedy: "use one of \(KnownCredentials.files.keys.sorted().joined(separator: ", ")), or "
+                            + "list a file with from: and to:")
                 }
                 found += files.map {
                     CredentialFile(source: "\(home)/\($0)", target: "~/\($0)", mode: 0o600, isRequired: false)
@@ -59,7 +59,7 @@ enum KnownCredentials {
                 let source = from.hasPrefix("~/") ? home + from.dropFirst() : from
                 guard source.hasPrefix("/"), to.hasPrefix("/") || to.hasPrefix("~/"), !to.hasSuffix("/") else {
                     throw CoveyError(
-                        .invalid, "\(from): \(to) are no paths of files", remedy: "write both from / or from ~/")
+                        .invalid, "\(from): \(to) are not valid file paths", remedy: "start both with / or ~/")
                 }
                 found.append(CredentialFile(source: source, target: to, mode: mode, isRequired: true))
             }
@@ -149,7 +149,7 @@ struct CredentialSync: Sendable {
             if error.isErrno(ENOENT) || error.isErrno(ENOTDIR) {
                 guard file.isRequired else { return nil }
                 throw CoveyError(
-                    .notFound, "\(file.source) is not here", remedy: "take it out of workspace.credentials")
+                    .notFound, "\(file.source) does not exist", remedy: "remove it from workspace.credentials")
             }
             throw error
         }
@@ -158,7 +158,7 @@ struct CredentialSync: Sendable {
     private func remember(_ paths: [String]) async throws {
         let all = Set(try await remembered() + paths).sorted()
         let blob = try await checkout.git.succeed(
-            "noting the credentials", ["hash-object", "-w", "--stdin"], in: checkout.top,
+            "recording the credentials", ["hash-object", "-w", "--stdin"], in: checkout.top,
             input: .bytes(Array(all.joined(separator: "\0").utf8)))
         try await checkout.set(names.credentials, blob.line)
     }

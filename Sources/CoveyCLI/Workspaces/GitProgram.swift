@@ -22,7 +22,7 @@ struct GitOutcome: Sendable {
     /// What git said went wrong, in one line.
     var reason: String {
         let lines = error.split(separator: "\n").map { String($0) }
-        let told = lines.first { $0.hasPrefix("fatal: ") || $0.hasPrefix("error: ") } ?? lines.last ?? "it said nothing"
+        let told = lines.first { $0.hasPrefix("fatal: ") || $0.hasPrefix("error: ") } ?? lines.last ?? "no error output"
         let text = told.hasPrefix("fatal: ") || told.hasPrefix("error: ") ? String(told.dropFirst(7)) : told
         return GuestText.plain(text)
     }
@@ -61,7 +61,8 @@ struct GitProgram: Sendable {
     init() throws(CoveyError) {
         let folders = (ProcessEnvironment["PATH"] ?? "/usr/local/bin:/usr/bin:/bin").split(separator: ":")
         guard let folder = folders.first(where: { access("\($0)/git", X_OK) == 0 }) else {
-            throw CoveyError(.unsupported, "this host has no git", remedy: "install it: apt-get install git")
+            throw CoveyError(
+                .unsupported, "git is not installed on this host", remedy: "install it: apt-get install git")
         }
         path = "\(folder)/git"
     }
@@ -146,7 +147,7 @@ private final class GitChild: Sendable {
         var descriptors = [1: writing.raw, 2: saying.raw] as [Int32: Int32]
         var given: FileDescriptor?
         if case .bytes(let bytes) = input {
-            guard bytes.count <= 32 << 10 else { throw CoveyError(.internalError, "too much for git's input") }
+            guard bytes.count <= 32 << 10 else { throw CoveyError(.internalError, "the input for git is too large") }
             var inputs = try makePipe()
             let reading = inputs.takeFirst()
             let filling = inputs.takeSecond()

@@ -12,14 +12,14 @@ struct GuestFolder: Sendable {
         let owner = try await shell.byRoot.run(GuestScripts.owner, [path])
         if owner.code == 3 { return nil }
         guard owner.code == 0, let user = owner.lines.first.flatMap({ UInt32($0) }) else {
-            throw CoveyError(.failure, "looking at \(path) in the machine failed: \(owner.reason)")
+            throw CoveyError(.failure, "cannot inspect \(path) in the VM: \(owner.reason)")
         }
         let own = shell.by("\(user)")
         let probed = try await own.run(GuestScripts.probe, [path])
         guard probed.code == 0 else {
             throw CoveyError(
-                .failure, "the machine's git cannot read \(path): \(probed.reason)",
-                remedy: "mend it there: covey exec, then git -C \(path) status")
+                .failure, "git in the VM cannot read \(path): \(probed.reason)",
+                remedy: "repair it in the VM: covey exec, then git -C \(path) status")
         }
         self.shell = own
         hasGit = probed.lines.first == "git"

@@ -187,11 +187,11 @@ enum GuestScripts {
         old=$(git rev-parse -q --verify "refs/heads/$2" || :)
         if [ "$old" = "$3" ]; then exit 0; fi
         if [ "$(git symbolic-ref -q HEAD || :)" = "refs/heads/$2" ]; then
-            echo "the machine has $2 checked out" >&2
+            echo "the VM has $2 checked out" >&2
             exit 4
         fi
         if [ -n "$old" ] && ! git merge-base --is-ancestor "$old" "$3"; then
-            echo "the machine's $2 has commits of its own" >&2
+            echo "the VM's $2 has commits of its own" >&2
             exit 4
         fi
         git update-ref "refs/heads/$2" "$3" "$old"

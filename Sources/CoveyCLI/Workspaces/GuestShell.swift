@@ -13,7 +13,7 @@ struct GuestShell: Sendable {
 
         /// The last line of standard error, fit for a message.
         var reason: String {
-            let line = error.split(separator: "\n").last.map { String($0) } ?? "it said nothing"
+            let line = error.split(separator: "\n").last.map { String($0) } ?? "no error output"
             return GuestText.plain(line.hasPrefix("fatal: ") ? String(line.dropFirst(7)) : line)
         }
         /// The lines of standard output.
@@ -75,7 +75,7 @@ struct GuestShell: Sendable {
             { @Sendable () async throws -> [UInt8]? in try await pool.run { try source.next() } }
         }
         let call = ExecSource(standardInput: reads)
-        let exit = try await withDeadline(GuestShell.limit, "a script in the machine") {
+        let exit = try await withDeadline(GuestShell.limit, "a script in the VM") {
             do {
                 return try await client.exec(machine, program, source: call) { piece in
                     switch piece {
@@ -86,8 +86,8 @@ struct GuestShell: Sendable {
                         }
                         guard all <= limit else {
                             throw CoveyError(
-                                .exhausted, "the machine sent more than \(most)",
-                                remedy: "allow more with --max-size, or copy it: covey cp")
+                                .exhausted, "the VM sent more than \(most)",
+                                remedy: "raise --max-size, or copy the files with covey cp")
                         }
                         if let sink {
                             try await pool.run { try sink.write(bytes) }
@@ -117,7 +117,7 @@ struct GuestShell: Sendable {
         _ doing: String, _ script: String, _ arguments: [String], input: String? = nil
     ) async throws -> Outcome {
         let outcome = try await run(script, arguments, input: input)
-        guard outcome.code == 0 else { throw CoveyError(.failure, "\(doing) in the machine: \(outcome.reason)") }
+        guard outcome.code == 0 else { throw CoveyError(.failure, "\(doing) in the VM: \(outcome.reason)") }
         return outcome
     }
 

@@ -28,14 +28,14 @@ struct MachineReading: Sendable {
     func read(_ parts: [WorkspacePart], note: @Sendable (String) -> Void) async throws -> [PartWork] {
         guard let top = parts.first, let own = try await GuestFolder(folder, shell: shell) else {
             throw CoveyError(
-                .notFound, "there is no folder \(folder) in the machine",
-                remedy: "if its work may be lost: covey workspace close -f")
+                .notFound, "directory \(folder) does not exist in the VM",
+                remedy: "to discard the workspace: covey workspace close -f")
         }
         guard own.hasGit else { return try await readFiles(parts) }
         var works = [try await read(top, 0, own.shell, besides: parts)]
         for (number, part) in parts.enumerated().dropFirst() {
             guard let inner = try await GuestFolder(part.folder(in: folder), shell: shell), inner.hasGit else {
-                note("submodule \(GuestText.plain(part.path)) is no repository in the machine any more")
+                note("submodule \(GuestText.plain(part.path)) is no longer a repository in the VM")
                 continue
             }
             works.append(try await read(part, number, inner.shell, besides: parts))
@@ -58,7 +58,7 @@ struct MachineReading: Sendable {
             let bundled = try await shell.run(
                 GuestScripts.bundle, [place] + known.sorted().prefix(500), to: file, most: most)
             guard bundled.code == 0 else {
-                throw CoveyError(.failure, "the machine's git could not bundle \(place): \(bundled.reason)")
+                throw CoveyError(.failure, "git in the VM could not bundle \(place): \(bundled.reason)")
             }
             let size = try await pool.run { try FileFacts(file).size }
             if size > 0 { try await part.scratch.take(file) }
@@ -66,7 +66,7 @@ struct MachineReading: Sendable {
             // What a branch went back to is no new commit, and comes in no bundle.
             guard try await part.scratch.has(missing.subtracting(came)) else {
                 throw CoveyError(
-                    .conflict, "the machine's repository changed while it was read", remedy: "try it again")
+                    .conflict, "the VM's repository changed while it was being read", remedy: "try again")
             }
         }
         let sent = Set(parts.map(\.path))
@@ -171,8 +171,8 @@ struct MachineReading: Sendable {
 
     private static func tooMuch(_ most: ByteCount) -> CoveyError {
         CoveyError(
-            .exhausted, "the machine's folder is larger than \(most)",
-            remedy: "allow more with --max-size, or remove from it what is not to come back")
+            .exhausted, "the VM's directory is larger than \(most)",
+            remedy: "raise --max-size, or delete unneeded files in the VM")
     }
 }
 

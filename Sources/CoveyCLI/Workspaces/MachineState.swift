@@ -14,7 +14,7 @@ struct MachineState: Hashable, Sendable {
     /// Reads what ``GuestScripts/state`` prints. Errors: ``ErrorCode/invalid``.
     init(lines: [String]) throws(CoveyError) {
         guard lines.count <= MachineState.mostLines else {
-            throw CoveyError(.invalid, "the machine's repository has too many references")
+            throw CoveyError(.invalid, "the VM's repository has too many references")
         }
         for line in lines {
             if line.hasPrefix("inner ") {
@@ -55,5 +55,5 @@ struct MachineState: Hashable, Sendable {
             && text.utf8.allSatisfy { (48...57).contains($0) || (97...102).contains($0) }
     }
 
-    private static var unreadable: CoveyError { CoveyError(.invalid, "what the machine's git said cannot be read") }
+    private static var unreadable: CoveyError { CoveyError(.invalid, "cannot parse the output of git in the VM") }
 }

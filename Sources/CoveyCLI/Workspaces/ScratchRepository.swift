@@ -37,7 +37,7 @@ struct ScratchRepository: Sendable {
         self.folder = folder
         path = "\(folder)/git"
         try await checkout.git.succeed(
-            "making a scratch repository",
+            "creating a temporary repository",
             ["init", "--quiet", "--bare", "--template=", "--object-format=\(checkout.format)", path], in: folder,
             settings: .none)
         let (path, objects, common) = (path, checkout.objects, checkout.commonFolder)
@@ -53,9 +53,9 @@ struct ScratchRepository: Sendable {
                 try writeFileAtomically("\(path)/info/exclude", try readFile("\(common)/info/exclude"))
             }
         }
-        try await run("setting it up", ["config", "core.logAllRefUpdates", "false"])
+        try await run("configuring the temporary repository", ["config", "core.logAllRefUpdates", "false"])
         if let excludes = try await checkout.pathSetting("core.excludesFile") {
-            try await run("setting it up", ["config", "core.excludesFile", excludes])
+            try await run("configuring the temporary repository", ["config", "core.excludesFile", excludes])
         }
     }
 
@@ -165,7 +165,7 @@ struct ScratchRepository: Sendable {
             }
         }
         return try await run(
-            "making a commit", ["commit-tree", "-m", message] + (parent.map { ["-p", $0] } ?? []) + [tree],
+            "creating a commit", ["commit-tree", "-m", message] + (parent.map { ["-p", $0] } ?? []) + [tree],
             environment: environment
         ).line
     }
@@ -174,7 +174,7 @@ struct ScratchRepository: Sendable {
     ///
     /// - Parameter depth: The newest commits that go along; nil is as ``SendLimits`` says, 0 all.
     func bundle(_ commits: [(name: String, commit: String)], depth: Int?) async throws -> Bundle {
-        for (name, commit) in commits { try await run("naming \(commit)", ["update-ref", name, commit]) }
+        for (name, commit) in commits { try await run("creating a ref for \(commit)", ["update-ref", name, commit]) }
         let names = commits.map(\.name)
         let file = "\(folder)/out.bundle"
         let isLong = try await isLarge(names)
@@ -185,7 +185,7 @@ struct ScratchRepository: Sendable {
         }
         let short = "\(folder)/short"
         try await git.succeed(
-            "making a scratch repository",
+            "creating a temporary repository",
             ["init", "--quiet", "--bare", "--template=", "--object-format=\(checkout.format)", short], in: folder,
             settings: .none)
         try await git.succeed(
@@ -205,7 +205,7 @@ struct ScratchRepository: Sendable {
         let file = "\(folder)/push.bundle"
         let known = known.compactMap { $0 }
         guard try await isNew(commit, besides: known) else { return nil }
-        try await run("naming \(commit)", ["update-ref", "refs/covey/pushed", commit])
+        try await run("creating a ref for \(commit)", ["update-ref", "refs/covey/pushed", commit])
         try await run(
             "bundling \(checkout.top)",
             ["bundle", "create", "--quiet", file, "refs/covey/pushed", "--not"] + known)
@@ -242,10 +242,10 @@ struct ScratchRepository: Sendable {
         let environment = ["GIT_INDEX_FILE": "\(folder)/in.index", "GIT_WORK_TREE": tree, "GIT_DIR": path]
         try await run("reading \(base)", ["read-tree", base], environment: environment)
         try await git.succeed(
-            "reading the machine's files",
+            "reading the VM's files",
             ["-c", "core.symlinks=true", "-c", "core.fileMode=true", "-c", "core.fsmonitor=false", "add", "--all"],
             in: tree, settings: .none, environment: environment, limit: GitProgram.long)
-        return try await run("reading the machine's files", ["write-tree"], environment: environment).line
+        return try await run("reading the VM's files", ["write-tree"], environment: environment).line
     }
 
     /// Takes what a bundle from a guest holds in as `refs/incoming/…`. Errors: ``ErrorCode/invalid`` for one that is none.
@@ -253,14 +253,14 @@ struct ScratchRepository: Sendable {
         let taken = try await ask(
             ["fetch", "--quiet", "--no-tags", "--no-write-fetch-head", bundle, "+refs/*:refs/incoming/*"])
         guard taken.code == 0 else {
-            throw CoveyError(.invalid, "what the machine's git sent cannot be read: \(taken.reason)")
+            throw CoveyError(.invalid, "cannot read the git bundle from the VM: \(taken.reason)")
         }
     }
 
     /// What is in `refs/incoming/`, by name.
     func incoming() async throws -> [String: String] {
         let found = try await run(
-            "reading what came", ["for-each-ref", "--format=%(objectname) %(refname)", "refs/incoming/"])
+            "reading the received commits", ["for-each-ref", "--format=%(objectname) %(refname)", "refs/incoming/"])
         var all: [String: String] = [:]
         for line in found.line.split(separator: "\n") {
             let parts = line.split(separator: " ", maxSplits: 1)

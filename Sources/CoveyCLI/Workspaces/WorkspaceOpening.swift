@@ -27,7 +27,9 @@ struct WorkspaceOpening: Sendable {
         return try await WorkspaceSession.withScratch(checkout) { scratch in
             let parts = try await WorkspaceParts(git: git, names: names, scratch: scratch)
                 .opening(checkout, dirty: dirty) { note($0) }
-            guard let top = parts.first else { throw CoveyError(.internalError, "a checkout without itself") }
+            guard let top = parts.first else {
+                throw CoveyError(.internalError, "the checkout has no top-level repository")
+            }
             var request = wanted
             request.name = names.name
             request.labels[WorkspaceNames.Label.name] = names.name
@@ -58,7 +60,7 @@ struct WorkspaceOpening: Sendable {
         let sending = WorkspaceSending(shell: shell, folder: path, scratch: scratch, depth: depth, quiet: quiet)
         let hasGit = try await sending.send(parts)
         if !hasGit, !quiet {
-            note("the image has no git: what is changed in the machine comes back as one commit")
+            note("the image has no git: changes in the VM will be pulled as one commit")
         }
         for part in parts { try await remember(part) }
         if !credentials.isEmpty {
@@ -71,9 +73,9 @@ struct WorkspaceOpening: Sendable {
     private func remember(_ part: WorkspacePart) async throws {
         try await checkoutSet(part, part.names.base, part.base)
         guard part.opened != part.base else { return try await checkoutSet(part, part.names.opened, part.opened) }
-        try await part.scratch.run("naming what was opened", ["update-ref", "refs/kept/opened", part.opened])
+        try await part.scratch.run("creating the workspace's refs", ["update-ref", "refs/kept/opened", part.opened])
         try await git.succeed(
-            "keeping what was not committed",
+            "saving uncommitted changes",
             [
                 "-c", "core.hooksPath=/dev/null", "-c", "protocol.file.allow=always", "fetch", "--quiet", "--no-tags",
                 "--no-prune", "--no-recurse-submodules", "--no-write-fetch-head", "--no-auto-maintenance",
@@ -95,7 +97,7 @@ struct WorkspaceOpening: Sendable {
             try Names.checkLabel(wanted, kind: "workspace")
             guard used.contains(wanted) else { return wanted }
             throw CoveyError(
-                .conflict, "there is a machine or workspace \(wanted) already",
+                .conflict, "a VM or workspace named \(wanted) already exists",
                 remedy: "choose another --name, or close it: covey workspace close \(wanted)")
         }
         let first = WorkspaceNames.suggested(checkout.top)
@@ -125,7 +127,7 @@ struct WorkspaceOpening: Sendable {
                 }
             }.value
         } catch {
-            note("machine \(names.name) was left behind, remove it with covey vm rm -f: \(error)")
+            note("vm \(names.name) could not be deleted; remove it with covey vm rm -f: \(error)")
         }
     }
 }

@@ -61,7 +61,7 @@ struct WorkspaceParts: Sendable {
             // A submodule's commit is the one that its parent names; with --dirty its files are what is there.
             let base = dirty && !next.path.isEmpty ? try await next.checkout.head() ?? next.base : next.base
             guard try await scratch.resolve("\(base)^{commit}") != nil else {
-                note("submodule \(GuestText.plain(next.path)) lacks its commit \(base.prefix(12)) and was left out")
+                note("submodule \(GuestText.plain(next.path)) lacks its commit \(base.prefix(12)) and was skipped")
                 continue
             }
             let opened = dirty ? try await scratch.dirty(on: base) ?? base : base
@@ -72,7 +72,7 @@ struct WorkspaceParts: Sendable {
             for link in try await next.checkout.submodules(of: opened, in: scratch.path, settings: .none) {
                 let path = next.path.isEmpty ? link.path : "\(next.path)/\(link.path)"
                 guard let inner = try await submodule("\(next.checkout.top)/\(link.path)") else {
-                    note("submodule \(GuestText.plain(path)) is not checked out here and was left out")
+                    note("submodule \(GuestText.plain(path)) is not checked out and was skipped")
                     continue
                 }
                 waiting.append((path, inner, link.commit))
@@ -94,7 +94,7 @@ struct WorkspaceParts: Sendable {
             guard let ownBase else {
                 guard isTop else { continue }
                 throw CoveyError(
-                    .notFound, "\(checkout.top) lacks commit \(base.prefix(12)), which was opened",
+                    .notFound, "\(checkout.top) lacks commit \(base.prefix(12)), from which the workspace was opened",
                     remedy: "run it in the checkout that the workspace was opened from")
             }
             var ownOpened = try await next.checkout.commit(names.opened)

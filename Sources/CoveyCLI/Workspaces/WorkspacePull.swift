@@ -41,7 +41,8 @@ struct WorkspacePull: Sendable {
         guard !named.isEmpty else { return }
         for chunk in Self.chunks(named.map { "create \($0.0) \($0.1)\n" }) {
             try await checkout.git.succeed(
-                "naming what came", ["update-ref", "--stdin"], in: part.scratch.path, settings: .none,
+                "creating refs for the received commits", ["update-ref", "--stdin"], in: part.scratch.path,
+                settings: .none,
                 input: .bytes(chunk))
         }
         try await clear(for: named.map { String($0.0.dropFirst("refs/outgoing/".count)) })
@@ -55,8 +56,8 @@ struct WorkspacePull: Sendable {
             ], in: checkout.top, limit: GitProgram.long)
         guard kept.code == 0 else {
             throw CoveyError(
-                .invalid, "what the machine has of \(GuestText.plain(part.title)) was refused: \(kept.reason)",
-                remedy: "git checks what comes from a machine; nothing was changed here")
+                .invalid, "the VM's objects for \(GuestText.plain(part.title)) were rejected: \(kept.reason)",
+                remedy: "git verifies all objects from a VM; the checkout was not changed")
         }
     }
 
@@ -102,18 +103,19 @@ struct WorkspacePull: Sendable {
         }
         let update = BranchUpdate(
             current: current, new: head, descends: descends, isPast: isPast, isCheckedOut: try await isCheckedOut())
-        let other = "give its commits another branch: covey workspace pull --branch NAME"
+        let other = "pull into another branch: covey workspace pull --branch NAME"
         let place = part.path.isEmpty ? "" : " of submodule \(GuestText.plain(part.path))"
         switch update {
         case .create, .none, .advance: return update
         case .diverged:
             throw CoveyError(
                 .conflict,
-                "branch \(branch)\(place) has commits that the machine has not; the machine's are \(part.names.head)",
+                "branch \(branch)\(place) has commits that are not in the VM; the VM's commits are at "
+                    + "\(part.names.head)",
                 remedy: other)
         case .inUse:
             throw CoveyError(
-                .conflict, "branch \(branch)\(place) is checked out; the machine's commits are \(part.names.head)",
+                .conflict, "branch \(branch)\(place) is checked out; the VM's commits are at \(part.names.head)",
                 remedy: "git merge --ff-only \(part.names.head), or \(other)")
         }
     }
@@ -126,7 +128,7 @@ struct WorkspacePull: Sendable {
 
     private func isCheckedOut() async throws -> Bool {
         let trees = try await checkout.git.succeed(
-            "looking at the working trees", ["worktree", "list", "--porcelain"], in: checkout.top)
+            "listing the working trees", ["worktree", "list", "--porcelain"], in: checkout.top)
         return trees.line.split(separator: "\n").contains("branch refs/heads/\(branch)")
     }
 
@@ -149,8 +151,8 @@ struct WorkspacePull: Sendable {
                     ], in: checkout.top)
                 guard moved.code == 0 else {
                     throw CoveyError(
-                        .conflict, "branch \(branch) could not be set: \(moved.reason)",
-                        remedy: "the machine's commits are \(part.names.head); name another branch with --branch")
+                        .conflict, "branch \(branch) could not be updated: \(moved.reason)",
+                        remedy: "the VM's commits are at \(part.names.head); choose another branch with --branch")
                 }
                 pulled.branch = branch
                 pulled.commit = head

@@ -23,6 +23,6 @@ struct WorkspaceRemains: Sendable {
         for reference in [part.names.base, part.names.opened, part.names.pushed, part.names.credentials] {
             try await checkout.remove(reference)
         }
-        if !kept.isEmpty { note("no branch has what was pulled as \(kept.joined(separator: ", "))") }
+        if !kept.isEmpty { note("pulled commits that are on no branch are kept as \(kept.joined(separator: ", "))") }
     }
 }

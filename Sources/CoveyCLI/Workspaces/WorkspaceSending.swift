@@ -24,7 +24,7 @@ struct WorkspaceSending: Sendable {
     /// Sends them. Returns whether the image has git.
     func send(_ parts: [WorkspacePart]) async throws -> Bool {
         let able = try await shell.abilities()
-        try await shell.byRoot.succeed("making \(folder)", GuestScripts.folder, [folder, able.owner])
+        try await shell.byRoot.succeed("creating \(folder)", GuestScripts.folder, [folder, able.owner])
         guard able.hasGit else {
             try await sendFiles(parts, for: able.owner)
             return false
@@ -38,12 +38,14 @@ struct WorkspaceSending: Sendable {
         let place = part.folder(in: folder)
         let bundle = try await part.scratch.bundle(
             [("refs/covey/base", part.base), ("refs/covey/opened", part.opened)], depth: depth)
-        try await shell.succeed("making \(place)", GuestScripts.begin, [place, part.checkout.format])
+        try await shell.succeed("creating \(place)", GuestScripts.begin, [place, part.checkout.format])
         if !bundle.shallow.isEmpty {
             let file = "\(scratch.path)/shallow"
             try await pool.run { try writeFileAtomically(file, bundle.shallow) }
             try await shell.write(file, to: "\(place)/.git/shallow")
-            if part.path.isEmpty, !quiet { note("the history is long: its newest part goes along (--depth 0 is all)") }
+            if part.path.isEmpty, !quiet {
+                note("the history is large: copying only recent commits (--depth 0 copies all)")
+            }
         }
         try await shell.write(bundle.file, to: "\(place)/.git/covey.bundle")
         let branch = part.path.isEmpty ? try await part.checkout.branch() ?? "" : ""

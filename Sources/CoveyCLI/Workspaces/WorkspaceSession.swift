@@ -61,12 +61,12 @@ struct WorkspaceSession: Sendable {
     func requireRunning() throws(CoveyError) {
         guard let name = workspace.machine, let phase = workspace.phase else {
             throw CoveyError(
-                .notFound, "the machine of workspace \(workspace.name) is gone",
-                remedy: "what was pulled is here; tidy up: covey workspace close \(workspace.name)")
+                .notFound, "the VM of workspace \(workspace.name) no longer exists",
+                remedy: "pulled work is kept; clean up with: covey workspace close \(workspace.name)")
         }
         guard phase != .running else { return }
         throw CoveyError(
-            .conflict, "machine \(name) of workspace \(workspace.name) is \(phase.rawValue)",
+            .conflict, "vm \(name) of workspace \(workspace.name) is \(phase.rawValue)",
             remedy: phase.wayToRun(name))
     }
 }
@@ -127,7 +127,7 @@ struct WorkspaceSearch: Sendable {
         guard own.count == 1 else {
             throw CoveyError(
                 .invalid, "\(checkout.top) has several workspaces",
-                remedy: "name one: \(own.map(\.name).joined(separator: ", "))")
+                remedy: "specify one of \(own.map(\.name).joined(separator: ", "))")
         }
         return (checkout, first)
     }
@@ -146,7 +146,7 @@ struct WorkspaceSearch: Sendable {
             return try await Checkout(workspace.folder, git: git)
         } catch let error as CoveyError where error.code == .notFound || error.code == .invalid {
             throw CoveyError(
-                .notFound, "the checkout of workspace \(workspace.name), \(workspace.folder), is not here",
+                .notFound, "the checkout of workspace \(workspace.name) was not found at \(workspace.folder)",
                 remedy: "run it in the checkout", cause: error)
         }
     }

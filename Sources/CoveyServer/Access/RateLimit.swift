@@ -41,7 +41,7 @@ package struct TokenBuckets: Sendable {
         defer { buckets[caller] = bucket }
         guard bucket.tokens >= 1 else {
             throw CoveyError(
-                .exhausted, "\(caller) makes more than \(Int(limit.perSecond)) calls a second",
+                .exhausted, "\(caller) exceeded the rate limit of \(Int(limit.perSecond)) calls per second",
                 remedy: "call less often, or raise api.rate-limit in the daemon's configuration", retryable: true)
         }
         bucket.tokens -= 1

@@ -55,7 +55,7 @@ package struct CallChain: ServerInterceptor {
             let caller = try caller(of: request.metadata)
             try limiter.take(caller)
             guard let rule = rules[method] else {
-                throw CoveyError(.denied, "method \(method) has no rule, so nobody may call it")
+                throw CoveyError(.denied, "method \(method) has no access rule and is denied")
             }
             if shutdown.isRaised { throw CallChain.stopping }
             var admitted = request
@@ -88,7 +88,7 @@ package struct CallChain: ServerInterceptor {
         case .peerCredentials:
             let named = metadata[stringValues: CallChain.peerKey].first { _ in true }
             guard let named, let uid = UInt32(named) else {
-                throw CoveyError(.unauthenticated, "the caller's user is not known")
+                throw CoveyError(.unauthenticated, "cannot identify the calling user")
             }
             return Caller(uid: uid)
         }
@@ -110,7 +110,7 @@ package struct CallChain: ServerInterceptor {
             group.addTask { try await body() }
             group.addTask {
                 try await context.cancellation.cancelled
-                throw CoveyError(.cancelled, "the caller left or its deadline passed")
+                throw CoveyError(.cancelled, "the client disconnected or its deadline expired")
             }
             group.addTask {
                 await shutdown.wait()
@@ -126,7 +126,7 @@ package struct CallChain: ServerInterceptor {
     }
 
     private static let stopping = CoveyError(
-        .unavailable, "the covey daemon is stopping", remedy: "try again when it is back; machines go on running",
+        .unavailable, "the covey daemon is stopping", remedy: "try again after it restarts; VMs keep running",
         resource: ResourceReference("daemon", "covey"))
 
     private func end<Output>(_ method: String, failing error: RPCError) -> StreamingServerResponse<Output> {
@@ -164,7 +164,7 @@ private struct FirstMessage: Sendable {
         case .host(let permission): try await authorizer.authorize(caller, permission, tenant: nil)
         case .tenant(let permission):
             guard let name = scope?.scopeTenant else {
-                throw CoveyError(.internalError, "the request of \(method) names no tenant")
+                throw CoveyError(.internalError, "the \(method) request does not specify a tenant")
             }
             try await authorizer.authorize(caller, permission, tenant: try Tenant(named: name))
         }
@@ -174,8 +174,8 @@ private struct FirstMessage: Sendable {
         let valid = id.utf8.count <= 128 && id.utf8.allSatisfy { (33...126).contains($0) }
         guard valid else {
             throw CoveyError(
-                .invalid, "the request id is no printable ASCII of at most 128 bytes",
-                remedy: "use a random UUID for each request, and the same one to repeat it")
+                .invalid, "the request id must be at most 128 printable ASCII characters",
+                remedy: "use a random UUID for each request, and reuse it for retries")
         }
     }
 }

@@ -86,8 +86,8 @@ struct CatalogPull: Sendable {
             entry == reference.name
         else {
             throw CoveyError(
-                .conflict, "image \(name) is another one",
-                remedy: "give this one another --name, or remove that one: covey image rm \(name)",
+                .conflict, "a different image named \(name) already exists",
+                remedy: "use another --name, or remove the existing image: covey image rm \(name)",
                 resource: ResourceReference("image", name))
         }
         let id = image.metadata.id.description

@@ -19,12 +19,12 @@ package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of a console is not its start")
+            throw CoveyError(.invalid, "a console stream must begin with a start message")
         }
         guard !start.readOnly || !start.take else {
-            throw CoveyError(.invalid, "who only reads takes nothing", remedy: "leave out read_only or take")
+            throw CoveyError(.invalid, "a read-only client cannot take write access", remedy: "omit read_only or take")
         }
-        guard !start.name.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !start.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         let machine = try await context.repositories.machines.get(try Tenant(named: start.tenant), start.name)
         let query = ConsoleQuery(
             readOnly: start.readOnly, takes: start.take,
@@ -32,7 +32,7 @@ package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol {
         let input = ConsoleInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let bytes) = message.request else {
-                throw CoveyError(.invalid, "a later message of a console is no input")
+                throw CoveyError(.invalid, "expected an input message in a console stream")
             }
             return [UInt8](bytes)
         }

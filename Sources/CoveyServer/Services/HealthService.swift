@@ -61,7 +61,7 @@ package struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
     ) async throws -> Grpc_Health_V1_HealthCheckResponse {
         let serving = status.status(of: request.service)
         guard serving != .unknownService else {
-            throw RPCError(code: .notFound, message: "service \(request.service) is not known")
+            throw RPCError(code: .notFound, message: "unknown service \(request.service)")
         }
         return answer(serving)
     }

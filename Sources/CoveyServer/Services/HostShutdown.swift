@@ -41,7 +41,7 @@ struct HostShutdown: Sendable {
             !$0.status.phase.hasEnded || $0.spec.wanted != .stopped
         }
         do {
-            try await withDeadline(limit, "stopping the machines") {
+            try await withDeadline(limit, "stopping the VMs") {
                 try await finish(goals, tell) { $0.status.phase.hasEnded }
             }
         } catch let error as CoveyError where error.code == .deadline {
@@ -68,7 +68,7 @@ struct HostShutdown: Sendable {
         let node = try await context.repositories.nodes.get(context.settings.node)
         guard let boot = node.status.bootID else {
             throw CoveyError(
-                .unavailable, "nobody knows this boot of node \(node.metadata.name)", remedy: "restart the daemon")
+                .unavailable, "the boot id of node \(node.metadata.name) is unknown", remedy: "restart the daemon")
         }
         return boot
     }
@@ -111,7 +111,7 @@ struct HostShutdown: Sendable {
             }
             if left.isEmpty { return }
         }
-        throw CoveyError(.unavailable, "the store ended its watch")
+        throw CoveyError(.unavailable, "the store closed the watch")
     }
 
     private func find(_ id: MachineID) async throws -> VirtualMachine? {

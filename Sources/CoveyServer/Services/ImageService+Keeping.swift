@@ -14,7 +14,7 @@ extension ImageService {
         guard image.status.state == .ready else {
             throw CoveyError(
                 .conflict, "image \(name) is \(image.status.state.rawValue)",
-                remedy: "give it another name once it is ready: covey image inspect \(name)",
+                remedy: "tag it once it is ready: covey image inspect \(name)",
                 resource: ResourceReference("image", name))
         }
         return try await create(
@@ -51,8 +51,8 @@ struct ImagePruning: Sendable {
         let uses = try await context.repositories.imageUses()
         guard uses.unreadable == 0 else {
             throw CoveyError(
-                .corrupt, "\(uses.unreadable) records cannot be read, and which images they need is not known",
-                remedy: "see which (covey doctor --leaks), and remove images one by one: covey image rm")
+                .corrupt, "\(uses.unreadable) records are unreadable, so the images in use cannot be determined",
+                remedy: "list them with covey doctor --leaks, and remove images individually with covey image rm")
         }
         let node = context.settings.node
         return try await context.repositories.images.list(tenant).items.filter { image in
@@ -80,7 +80,9 @@ struct ImagePruning: Sendable {
     func usage(without images: [Image]) async throws -> NodeUsage {
         let node = context.settings.node
         let ids = Set(images.map(\.metadata.id))
-        return try await context.bounded("looking at the node's disk") { try await $0.usage(on: node, without: ids) }
+        return try await context.bounded("measuring the node's disk usage") {
+            try await $0.usage(on: node, without: ids)
+        }
     }
 
     /// Removes images and what blobs nothing needs then. Returns what went; what a machine took meanwhile has stayed.
@@ -101,7 +103,7 @@ struct ImagePruning: Sendable {
             try await stay(ids)
         }
         let gateway = context.gateway
-        try await withDeadline(ImagePruning.limit, "removing blobs that nothing needs") {
+        try await withDeadline(ImagePruning.limit, "removing unused blobs") {
             try await gateway.collectBlobs(on: node)
         }
         let left = Set(try await usage(without: []).items.map(\.name))

@@ -13,12 +13,12 @@ extension ImageService {
     ) async throws -> Covey_V1_ImageMutation {
         let reader = RequestReader(request)
         guard case .header(let header) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an image is not its header")
+            throw CoveyError(.invalid, "an image stream must begin with a header message")
         }
         let file = header.file.split(separator: "/").last.map { String($0) } ?? header.file
         guard !file.isEmpty, file.utf8.count <= ImageService.longestName else {
             throw CoveyError(
-                .invalid, "the file to register has no name, or one longer than \(ImageService.longestName) bytes")
+                .invalid, "the name of the file to register is empty or longer than \(ImageService.longestName) bytes")
         }
         let choices = ImageChoices(header.choices)
         try choices.check()
@@ -34,7 +34,7 @@ extension ImageService {
                 switch message.request {
                 case .file(let data): try await gateway.append(on: node, to: token, .image, [UInt8](data))
                 case .zeros(let count): try await gateway.appendZeros(on: node, to: token, .image, count)
-                case .header, nil: throw CoveyError(.invalid, "a later message of an image has no bytes")
+                case .header, nil: throw CoveyError(.invalid, "expected a data message in an image stream")
                 }
             }
             try await gateway.finishSpool(on: node, token)
@@ -57,7 +57,7 @@ extension ImageService {
         request: Covey_V1_PromoteImageRequest, context call: ServerContext
     ) async throws -> Covey_V1_ImageMutation {
         let tenant = try Tenant(named: request.tenant)
-        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         try await check(name: request.name, labels: request.labels, tenant, requestID: request.requestID)
         let machine = try await context.repositories.machines.get(tenant, request.machine)
         let name = machine.metadata.name
@@ -69,7 +69,7 @@ extension ImageService {
         try machine.checkDiskIsWhole()
         guard machine.status.runGeneration > 0, let imageID = machine.spec.imageID else {
             throw CoveyError(
-                .conflict, "vm \(name) has no disk of its own yet: it was never started",
+                .conflict, "vm \(name) has no disk yet: it was never started",
                 remedy: "use its image, or start it once: covey vm start \(name)",
                 resource: ResourceReference("vm", name))
         }

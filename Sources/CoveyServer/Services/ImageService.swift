@@ -26,7 +26,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
             if suite.isEmpty { source = .debian(suite: ImageService.standardSuite, options: options) }
         case .registry, .upload, .machine, .catalog:
             throw CoveyError(
-                .invalid, "an image of this source is not built", remedy: "use register, promote or pull")
+                .invalid, "images cannot be built from this source", remedy: "use register, promote or pull")
         }
         try Names.checkImage(name)
         try context.validation.check(labels: request.labels)
@@ -70,7 +70,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
     }
 
     func image(_ tenant: String, _ name: String) async throws -> Image {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no image") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify an image") }
         return try await context.repositories.images.get(try Tenant(named: tenant), name)
     }
 
@@ -81,7 +81,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
             && suite.first != "-" && suite.first != "."
         guard valid else {
             throw CoveyError(
-                .invalid, "\"\(suite)\" is no Debian suite", remedy: "use one such as bookworm, trixie or sid")
+                .invalid, "\"\(suite)\" is not a valid Debian suite", remedy: "use one such as bookworm, trixie or sid")
         }
     }
 

@@ -19,7 +19,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
     ) async throws -> Covey_V1_KernelMutation {
         let reader = RequestReader(request)
         guard case .header(let header) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an import is not its header")
+            throw CoveyError(.invalid, "an import stream must begin with a header message")
         }
         switch header.source {
         case .debian:
@@ -27,7 +27,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
         case .file(let path):
             let file = path.split(separator: "/").last.map { String($0) } ?? path
             guard !file.isEmpty, file.utf8.count <= 255 else {
-                throw CoveyError(.invalid, "the file to import has no name, or one longer than 255 bytes")
+                throw CoveyError(.invalid, "the name of the file to import is empty or longer than 255 bytes")
             }
             let name = try header.hasName ? header.name : KernelService.name(file: file)
             try Names.checkKernel(name)
@@ -38,7 +38,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
             return try await create(
                 header, name: entry.name, source: CatalogPull.source(entry, insecure: reference.insecure))
         case nil:
-            throw CoveyError(.invalid, "the import names no source", remedy: "use debian or a file")
+            throw CoveyError(.invalid, "the import does not specify a source", remedy: "use debian or a file")
         }
     }
 
@@ -117,7 +117,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
                 switch message.request {
                 case .file(let data): try await gateway.append(on: node, to: token, .kernel, [UInt8](data))
                 case .modules(let data): try await gateway.append(on: node, to: token, .modules, [UInt8](data))
-                case .header, nil: throw CoveyError(.invalid, "a later message of an import has no bytes")
+                case .header, nil: throw CoveyError(.invalid, "expected a data message in an import stream")
                 }
             }
             try await gateway.finishSpool(on: node, token)
@@ -155,7 +155,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
     }
 
     private func kernel(_ tenant: String, _ name: String) async throws -> Kernel {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no kernel") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a kernel") }
         return try await context.repositories.kernels.get(try Tenant(named: tenant), name)
     }
 

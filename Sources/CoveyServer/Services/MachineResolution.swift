@@ -132,7 +132,7 @@ struct MachineResolution: Sendable {
     private static func missing(_ name: String) -> CoveyError {
         CoveyError.notFound(
             "image", name,
-            remedy: isDebian(name) ? "build it: covey image build \(name)" : "fetch it: covey image pull \(name)")
+            remedy: isDebian(name) ? "build it: covey image build \(name)" : "pull it: covey image pull \(name)")
     }
 
     /// The kernel that an image is made for; nil where it says nothing or is not there yet.
@@ -148,7 +148,7 @@ struct MachineResolution: Sendable {
         case .ready, .pending, .building: return image
         case .failed:
             throw CoveyError(
-                .conflict, "image \(name) could not be made: \(image.status.lastError?.message ?? "unknown reason")",
+                .conflict, "image \(name) could not be created: \(image.status.lastError?.message ?? "unknown reason")",
                 remedy: "remove it (covey image rm \(name)) and build it again",
                 resource: ResourceReference("image", name))
         case .deleting:
@@ -179,7 +179,7 @@ struct MachineResolution: Sendable {
             guard kernel.status.state.isUsable else {
                 throw CoveyError(
                     .conflict, "kernel \(name) is \(kernel.status.state.rawValue)",
-                    remedy: "see why: covey kernel inspect \(name)", resource: ResourceReference("kernel", name))
+                    remedy: "for details: covey kernel inspect \(name)", resource: ResourceReference("kernel", name))
             }
             guard kernel.isObtainable(on: context.settings.node) else {
                 throw CoveyError.elsewhere(
@@ -189,7 +189,7 @@ struct MachineResolution: Sendable {
         } catch let error as CoveyError where error.code == .notFound {
             throw CoveyError.notFound(
                 "kernel", name,
-                remedy: "see which there are (covey kernel ls), or import one: covey kernel import debian")
+                remedy: "list kernels with covey kernel ls, or import one: covey kernel import debian")
         }
     }
 
@@ -225,7 +225,7 @@ struct MachineResolution: Sendable {
         guard architecture != context.settings.architecture else { return }
         throw CoveyError(
             .unsupported,
-            "\(resource) is for \(architecture.rawValue), and this node is \(context.settings.architecture.rawValue)",
+            "\(resource) is for \(architecture.rawValue), but this node is \(context.settings.architecture.rawValue)",
             resource: resource)
     }
 }

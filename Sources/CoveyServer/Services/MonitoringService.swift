@@ -23,7 +23,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
         var node: Node
         do {
             // Who asks what is wrong does not wait for a store that has long been gone.
-            node = try await withDeadline(.seconds(5), "the store's answer") { [context] in
+            node = try await withDeadline(.seconds(5), "reading from the store") { [context] in
                 try await context.repositories.nodes.get(context.settings.node)
             }
             context.lastNode.set(node)
@@ -47,7 +47,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
                 Condition(
                     type: "Ready", state: isHere ? .yes : .unknown, reason: isHere ? "Present" : "Silent",
                     message: isHere
-                        ? "its daemon serves" : "its daemon has given no sign for \(Nodes.presence) s or more",
+                        ? "its daemon is running" : "its daemon has sent no heartbeat for at least \(Nodes.presence) s",
                     since: node.metadata.createdAt))
             return node
         }
@@ -62,7 +62,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
         request: Covey_V1_LeaksRequest, context call: ServerContext
     ) async throws -> Covey_V1_LeaksResponse {
         let node = context.settings.node
-        let leaks = try await context.bounded("listing what is in quarantine") { try await $0.leaks(on: node) }
+        let leaks = try await context.bounded("listing quarantined resources") { try await $0.leaks(on: node) }
         var response = Covey_V1_LeaksResponse()
         response.items = leaks.map { Covey_V1_Leak($0) }
         return response
@@ -85,7 +85,9 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
     package func purgeLeak(
         request: Covey_V1_PurgeLeakRequest, context call: ServerContext
     ) async throws -> Covey_V1_PurgeLeakResponse {
-        guard !request.id.isEmpty else { throw CoveyError(.invalid, "the request names nothing to purge") }
+        guard !request.id.isEmpty else {
+            throw CoveyError(.invalid, "the request does not specify a resource to purge")
+        }
         let node = context.settings.node
         let id = request.id
         try await context.bounded("purging \(id)") { try await $0.purge(on: node, leak: id) }

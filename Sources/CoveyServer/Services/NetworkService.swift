@@ -20,7 +20,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
         let facts = try await context.networks()
         guard wish.block6 == .none || facts.hasIPv6 else {
             throw CoveyError(
-                .unsupported, "this host cannot carry IPv6", remedy: "leave --block6 out",
+                .unsupported, "IPv6 is unavailable on this host", remedy: "omit --block6",
                 resource: ResourceReference("network", wish.name))
         }
         return Covey_V1_Network(
@@ -61,7 +61,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
     package func delete(
         request: Covey_V1_DeleteNetworkRequest, context call: ServerContext
     ) async throws -> Covey_V1_DeleteNetworkResponse {
-        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request names no network") }
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a network") }
         try await context.repositories.networks.remove(
             try Tenant(named: request.tenant), request.name, requestID: context.requestID(request.requestID))
         return Covey_V1_DeleteNetworkResponse()

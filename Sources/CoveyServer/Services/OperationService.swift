@@ -89,7 +89,7 @@ package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
     }
 
     private func operation(_ tenant: String, _ id: String) async throws -> Operation {
-        guard !id.isEmpty else { throw CoveyError(.invalid, "the request names no operation") }
+        guard !id.isEmpty else { throw CoveyError(.invalid, "the request does not specify an operation") }
         return try await context.repositories.operations.get(try Tenant(named: tenant), id)
     }
 }

@@ -15,7 +15,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
     ) async throws -> Covey_V1_Pool {
         try context.validation.check(labels: request.labels)
         let tenant = try Tenant(named: request.tenant)
-        guard !request.snapshot.isEmpty else { throw CoveyError(.invalid, "the request names no snapshot") }
+        guard !request.snapshot.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
         let snapshot = try await context.repositories.snapshots.get(tenant, request.snapshot)
         let spec = try PoolSpec(
             snapshot: snapshot.metadata.id, snapshotName: snapshot.metadata.name,
@@ -54,7 +54,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
     package func delete(
         request: Covey_V1_DeletePoolRequest, context call: ServerContext
     ) async throws -> Covey_V1_DeletePoolResponse {
-        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request names no pool") }
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a pool") }
         try await context.repositories.pools.remove(
             try Tenant(named: request.tenant), request.name, requestID: context.requestID(request.requestID))
         return Covey_V1_DeletePoolResponse()
@@ -102,7 +102,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
     }
 
     private func pool(_ tenant: String, _ name: String) async throws -> Pool {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no pool") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a pool") }
         return try await context.repositories.pools.get(try Tenant(named: tenant), name)
     }
 }

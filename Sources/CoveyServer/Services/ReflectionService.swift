@@ -45,7 +45,7 @@ package struct ReflectionService: Grpc_Reflection_V1_ServerReflection.SimpleServ
         case nil:
             var error = Grpc_Reflection_V1_ErrorResponse()
             error.errorCode = Int32(Status.Code.invalidArgument.rawValue)
-            error.errorMessage = "the question is empty or not known"
+            error.errorMessage = "empty or unknown reflection request"
             return .errorResponse(error)
         }
     }
@@ -62,7 +62,7 @@ package struct ReflectionService: Grpc_Reflection_V1_ServerReflection.SimpleServ
     private func missing(_ name: String) -> Grpc_Reflection_V1_ServerReflectionResponse.OneOf_MessageResponse {
         var error = Grpc_Reflection_V1_ErrorResponse()
         error.errorCode = Int32(Status.Code.notFound.rawValue)
-        error.errorMessage = "\(name) is not known"
+        error.errorMessage = "\(name) was not found"
         return .errorResponse(error)
     }
 }

@@ -33,7 +33,7 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
         let credentials = request.hasCredentials ? RegistryCredentials(request.credentials) : nil
         let access = credentials == nil ? nil : RegistryService.access(tenant, requestID)
         if let credentials, let access {
-            try await context.bounded("keeping credentials on the node") { gateway in
+            try await context.bounded("storing credentials on the node") { gateway in
                 try await gateway.keep(on: node, credentials, as: access)
             }
         }
@@ -63,13 +63,13 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
         request: Covey_V1_ExportImageRequest, response: RPCWriter<Covey_V1_ExportImageResponse>,
         context call: ServerContext
     ) async throws {
-        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request names no image") }
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify an image") }
         let image = try await context.repositories.images.get(try Tenant(named: request.tenant), request.name)
         let resource = ResourceReference("image", image.metadata.name)
         guard let origin = image.status.origin else {
             throw CoveyError(
                 .unsupported, "\(resource) has no layers",
-                remedy: "only images of registries and archives of images can be exported", resource: resource)
+                remedy: "only images from registries and image archives can be exported", resource: resource)
         }
         try await context.gateway.export(on: image.status.node ?? context.settings.node, origin) { bytes in
             try await response.write(.with { $0.data = Data(bytes) })
@@ -97,9 +97,9 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
         guard image.metadata.name == name else { return nil }
         guard case .registry(let pull) = image.spec.source, pull.reference == reference.canonical else {
             throw CoveyError(
-                .conflict, "image \(name) is another one",
-                remedy: "give this one another --name, or remove that one: "
-                    + "covey image rm \(name)", resource: ResourceReference("image", name))
+                .conflict, "a different image named \(name) already exists",
+                remedy: "use another --name, or remove the existing image: covey image rm \(name)",
+                resource: ResourceReference("image", name))
         }
         let operations = try await context.repositories.operations.list(tenant).items
         let id = image.metadata.id.description
@@ -109,7 +109,7 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
     private func forget(_ access: String?) async throws {
         guard let access else { return }
         let node = context.settings.node
-        try await context.bounded("forgetting credentials on the node") { gateway in
+        try await context.bounded("removing credentials from the node") { gateway in
             try await gateway.forget(on: node, access: access)
         }
     }

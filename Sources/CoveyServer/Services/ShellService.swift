@@ -17,7 +17,7 @@ package struct ShellService: Covey_V1_Shells.SimpleServiceProtocol {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of a shell is not its start")
+            throw CoveyError(.invalid, "a shell stream must begin with a start message")
         }
         var access = ShellAccess(user: start.user.isEmpty ? "root" : start.user, keys: start.publicKeys)
         try access.check()
@@ -27,7 +27,7 @@ package struct ShellService: Covey_V1_Shells.SimpleServiceProtocol {
         let input = ExecInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let input) = message.request else {
-                throw CoveyError(.invalid, "a later message of a shell is no input")
+                throw CoveyError(.invalid, "expected an input message in a shell stream")
             }
             return try ExecInput(input)
         }

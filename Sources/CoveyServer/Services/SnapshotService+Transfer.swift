@@ -23,7 +23,7 @@ extension SnapshotService {
     ) async throws -> Covey_V1_ImportSnapshotResponse {
         let reader = RequestReader(request)
         guard case .header(let header) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an import is not its header")
+            throw CoveyError(.invalid, "an import stream must begin with a header message")
         }
         let tenant = try Tenant(named: header.tenant)
         // Before gigabytes are sent.
@@ -36,7 +36,7 @@ extension SnapshotService {
         do {
             while let message = try await reader.next() {
                 guard case .data(let data) = message.request else {
-                    throw CoveyError(.invalid, "a later message of a snapshot has no bytes")
+                    throw CoveyError(.invalid, "expected a data message in a snapshot stream")
                 }
                 try await gateway.append(on: node, to: spool, .snapshot, [UInt8](data))
             }
@@ -74,7 +74,7 @@ extension SnapshotService {
         let here = context.settings.architecture
         guard manifest.architecture == here else {
             throw CoveyError(
-                .unsupported, "the snapshot is for \(manifest.architecture.rawValue), and this node is \(here.rawValue)"
+                .unsupported, "the snapshot is for \(manifest.architecture.rawValue), but this node is \(here.rawValue)"
             )
         }
         var snapshot = manifest.arrival(
@@ -93,7 +93,7 @@ extension SnapshotService {
         for mount in snapshot.spec.content.volumes {
             if let id = mount.volumeID, volumes.contains(id) { continue }
             throw CoveyError(
-                .notFound, "the snapshot's machine read volume \(mount.volume), which is not here",
+                .notFound, "the snapshot requires volume \(mount.volume), which does not exist",
                 remedy: "detach it before you take the snapshot: covey volume detach \(mount.volume) VM",
                 resource: ResourceReference("volume", mount.volume))
         }
@@ -128,8 +128,9 @@ extension SnapshotService {
         if let size = image.status.size, size > manifest.disk {
             throw CoveyError(
                 .conflict,
-                "image \(name) is larger than the snapshot's disk of \(manifest.disk.rounded): it is another one",
-                remedy: "give the image that the snapshot's machine was of that name: covey image tag",
+                "image \(name) is not the snapshot's image: it is larger than the snapshot's disk of "
+                    + "\(manifest.disk.rounded)",
+                remedy: "give that name to the snapshot's original image with covey image tag",
                 resource: ResourceReference("image", name))
         }
         return image
@@ -144,10 +145,10 @@ extension SnapshotService {
             usable.first { $0.status.digest != nil && $0.status.digest == manifest.kernelDigest }
             ?? usable.first { $0.status.release != nil && $0.status.release == manifest.kernelRelease }
         if let found { return found }
-        let release = manifest.kernelRelease ?? "of no release"
+        let release = manifest.kernelRelease ?? "(unknown release)"
         throw CoveyError(
-            .notFound, "the snapshot's machine has kernel \(release), which is not here",
-            remedy: "import it: covey kernel import, with its .deb or file",
+            .notFound, "the snapshot requires kernel \(release), which is not present",
+            remedy: "import its .deb or kernel file with covey kernel import",
             resource: ResourceReference("kernel", release))
     }
 }

@@ -14,7 +14,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         request: Covey_V1_CreateSnapshotRequest, context call: ServerContext
     ) async throws -> Covey_V1_SnapshotMutation {
         try context.validation.check(labels: request.labels)
-        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         let machine = try await context.repositories.machines.get(try Tenant(named: request.tenant), request.machine)
         let asked = try await context.repositories.snapshots.create(
             of: machine.metadata.id, name: request.hasName ? request.name : nil, labels: request.labels,
@@ -49,7 +49,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
             $0.spec.snapshot == snapshot.metadata.id
         }) {
             throw CoveyError(
-                .conflict, "machines of pool \(pool.metadata.name) begin with snapshot \(snapshot.metadata.name)",
+                .conflict, "pool \(pool.metadata.name) uses snapshot \(snapshot.metadata.name)",
                 remedy: "covey pool rm \(pool.metadata.name)",
                 resource: ResourceReference("snapshot", snapshot.metadata.name))
         }
@@ -84,7 +84,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     package func schedule(
         request: Covey_V1_ScheduleSnapshotsRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachine {
-        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         let schedule = request.hasSchedule ? try SnapshotSchedule(request.schedule) : nil
         let machine = try await context.repositories.machines.get(try Tenant(named: request.tenant), request.machine)
         let drivers = try await context.forkingDrivers(machine)
@@ -100,7 +100,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     }
 
     func snapshot(_ tenant: String, _ name: String) async throws -> Snapshot {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no snapshot") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
         return try await context.repositories.snapshots.get(try Tenant(named: tenant), name)
     }
 

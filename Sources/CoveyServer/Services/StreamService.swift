@@ -39,7 +39,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an unpack is not its start")
+            throw CoveyError(.invalid, "an unpack stream must begin with a start message")
         }
         try check(path: start.path)
         let machine = try await machines.machine(start.tenant, start.name)
@@ -47,9 +47,10 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
             path: start.path, user: start.user.isEmpty ? nil : start.user, isExact: start.exact,
             isPlainArchive: start.plainArchive)
         guard !(wish.isExact && wish.user != nil) else {
-            throw CoveyError(.invalid, "owners cannot be kept where one user owns all", remedy: "leave out one of them")
+            throw CoveyError(
+                .invalid, "owners cannot be preserved when a user is specified", remedy: "omit one of them")
         }
-        let input = reader.data(of: "an unpack") { message in
+        let input = reader.data(of: "an unpack stream") { message in
             if case .data(let data) = message.request { data } else { nil }
         }
         try await context.gateway.stream(on: machines.node(of: machine), machine, .unpack(wish), input: input) {
@@ -67,11 +68,11 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of a dial is not its start")
+            throw CoveyError(.invalid, "a dial stream must begin with a start message")
         }
         let endpoint = try endpoint(of: start)
         let machine = try await machines.running(try await machines.machine(start.tenant, start.name))
-        let input = reader.data(of: "a dial") { message in
+        let input = reader.data(of: "a dial stream") { message in
             if case .data(let data) = message.request { data } else { nil }
         }
         try await context.gateway.stream(on: machines.node(of: machine), machine, .dial(endpoint), input: input) {
@@ -90,22 +91,22 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
         switch start.endpoint {
         case .port(let port):
             guard let port = UInt16(exactly: port), port > 0 else {
-                throw CoveyError(.invalid, "there is no port \(start.port)", remedy: "ports are 1 to 65535")
+                throw CoveyError(.invalid, "port \(start.port) is out of range", remedy: "use a port from 1 to 65535")
             }
             return .port(port)
         case .socket(let path):
             try check(path: path)
             guard path.hasPrefix("/"), path.utf8.count < 108 else {
-                throw CoveyError(.invalid, "\(path) is no absolute path of at most 107 bytes")
+                throw CoveyError(.invalid, "\(path) is not an absolute path of at most 107 bytes")
             }
             return .socket(path)
-        case nil: throw CoveyError(.invalid, "the request names neither a port nor a socket")
+        case nil: throw CoveyError(.invalid, "the request specifies neither a port nor a socket")
         }
     }
 
     private func check(path: String) throws(CoveyError) {
         guard path.utf8.count <= StreamService.largestPath, !path.utf8.contains(0) else {
-            throw CoveyError(.invalid, "the path is longer than 64 KiB or has a zero byte")
+            throw CoveyError(.invalid, "the path is longer than 64 KiB or contains a NUL byte")
         }
     }
 }

@@ -10,7 +10,7 @@ extension VirtualMachineService {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an exec is not its start")
+            throw CoveyError(.invalid, "an exec stream must begin with a start message")
         }
         let program = Program(start.program)
         try context.validation.check(program)
@@ -21,7 +21,7 @@ extension VirtualMachineService {
         let input = ExecInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let input) = message.request else {
-                throw CoveyError(.invalid, "a later message of an exec is no input")
+                throw CoveyError(.invalid, "expected an input message in an exec stream")
             }
             return try ExecInput(input)
         }
@@ -36,7 +36,7 @@ extension VirtualMachineService {
     ) async throws {
         let reader = RequestReader(request)
         guard case .start(let start) = try await reader.first().request else {
-            throw CoveyError(.invalid, "the first message of an attach is not its start")
+            throw CoveyError(.invalid, "an attach stream must begin with a start message")
         }
         let command = AttachCommand(
             exec: start.exec.isEmpty ? ExecRecord.main : start.exec,
@@ -48,7 +48,7 @@ extension VirtualMachineService {
         let input = ExecInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let input) = message.request else {
-                throw CoveyError(.invalid, "a later message of an attach is no input")
+                throw CoveyError(.invalid, "expected an input message in an attach stream")
             }
             return try ExecInput(input)
         }
@@ -62,7 +62,7 @@ extension VirtualMachineService {
     ) async throws -> Covey_V1_ListExecsResponse {
         let machine = try await machine(request.tenant, request.name)
         let node = node(of: machine)
-        let execs = try await context.bounded("listing the programs of vm \(machine.metadata.name)") { gateway in
+        let execs = try await context.bounded("listing the processes of vm \(machine.metadata.name)") { gateway in
             try await gateway.execs(on: node, machine)
         }
         var response = Covey_V1_ListExecsResponse()
@@ -75,9 +75,9 @@ extension VirtualMachineService {
     ) async throws -> Covey_V1_SignalExecResponse {
         let number = request.hasSignal ? request.signal : nil
         if let number, !(1...64).contains(number) {
-            throw CoveyError(.invalid, "there is no signal \(number)", remedy: "signals are 1 to 64")
+            throw CoveyError(.invalid, "unknown signal \(number)", remedy: "signals are 1 to 64")
         }
-        guard !request.exec.isEmpty else { throw CoveyError(.invalid, "the request names no exec") }
+        guard !request.exec.isEmpty else { throw CoveyError(.invalid, "the request does not specify an exec") }
         let machine = try await machine(request.tenant, request.name)
         let node = node(of: machine)
         let exec = request.exec
@@ -86,7 +86,7 @@ extension VirtualMachineService {
             guard let known else {
                 throw CoveyError.notFound("exec", exec, remedy: "covey exec ls \(machine.metadata.name) lists them")
             }
-            guard known.running else { throw CoveyError(.conflict, "exec \(exec) has ended") }
+            guard known.running else { throw CoveyError(.conflict, "exec \(exec) has exited") }
             // A shell with a terminal ignores SIGTERM, and takes a hang-up for its end.
             let signal = number ?? (known.terminal ? 1 : 15)
             try await gateway.signal(on: node, machine, exec: exec, signal: signal)
@@ -116,7 +116,7 @@ extension VirtualMachineService {
 
     private func tail(_ count: Int64) throws(CoveyError) -> Int {
         guard (0...1_000_000).contains(count) else {
-            throw CoveyError(.invalid, "the last \(count) lines cannot be had", remedy: "ask for 0 to 1000000")
+            throw CoveyError(.invalid, "a tail of \(count) lines is out of range", remedy: "use 0 to 1000000")
         }
         return Int(count)
     }

@@ -10,7 +10,7 @@ extension VirtualMachineService {
         let machine = try await machine(request.tenant, request.name)
         // One that is on its way, such as back from a crash, would be paused at some instruction of its boot.
         if machine.spec.wanted != .paused && machine.status.phase != .running {
-            throw refusal(machine, "only a machine that runs can be paused")
+            throw refusal(machine, "only a running VM can be paused")
         }
         return try await change(request.tenant, request.name, request.requestID, .pauseMachine) { spec in
             if spec.wanted == .running { spec.wanted = .paused }
@@ -27,7 +27,7 @@ extension VirtualMachineService {
             }
         }
         if machine.spec.wanted == .stopped || machine.status.phase.hasEnded {
-            throw refusal(machine, "only a paused or suspended machine can be resumed")
+            throw refusal(machine, "only a paused or suspended VM can be resumed")
         }
         return try await change(request.tenant, request.name, request.requestID, .resumeMachine) { spec in
             if spec.wanted == .paused { spec.wanted = .running }
@@ -40,7 +40,7 @@ extension VirtualMachineService {
         let machine = try await machine(request.tenant, request.name)
         let isThere = machine.status.suspended != nil || machine.spec.suspends && machine.spec.wanted == .stopped
         if !isThere && machine.status.phase != .running && machine.status.phase != .paused {
-            throw refusal(machine, "only a machine that runs can be suspended")
+            throw refusal(machine, "only a running VM can be suspended")
         }
         return try await change(request.tenant, request.name, request.requestID, .suspendMachine) { spec in
             spec.wanted = .stopped

@@ -7,7 +7,7 @@ extension VirtualMachineService {
     package func rename(
         request: Covey_V1_RenameVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
-        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         // By the name as it was written: a repeat comes when that is nobody's, or another's.
         let machine = try await context.repositories.machines.rename(
             try Tenant(named: request.tenant), request.name, to: request.newName,
@@ -22,7 +22,7 @@ extension VirtualMachineService {
     ) async throws -> Covey_V1_ListPortsResponse {
         let machine = try await machine(request.tenant, request.name)
         let node = machine.status.node ?? context.settings.node
-        let ports = try await context.bounded("asking vm \(machine.metadata.name) for its ports") { gateway in
+        let ports = try await context.bounded("listing the ports of vm \(machine.metadata.name)") { gateway in
             try await gateway.listeningPorts(on: node, of: machine)
         }
         var response = Covey_V1_ListPortsResponse()
@@ -59,7 +59,7 @@ extension VirtualMachineService {
         let node = machine.status.node ?? context.settings.node
         var use = MachineUse(id: machine.metadata.id, name: machine.metadata.name)
         do {
-            use.figures = try await context.bounded("looking at vm \(machine.metadata.name)") { gateway in
+            use.figures = try await context.bounded("reading the stats of vm \(machine.metadata.name)") { gateway in
                 try await gateway.figures(on: node, of: machine)
             }
         } catch let error as CoveyError where error.code != .cancelled {

@@ -85,7 +85,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             }
         }
         let signal = request.signal
-        guard (1...64).contains(signal) else { throw CoveyError(.invalid, "there is no signal \(signal)") }
+        guard (1...64).contains(signal) else { throw CoveyError(.invalid, "unknown signal \(signal)") }
         let machine = try await machine(request.tenant, request.name)
         let node = machine.status.node ?? context.settings.node
         try await context.bounded("sending signal \(signal) to vm \(machine.metadata.name)") { gateway in
@@ -115,7 +115,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             let name = machine.metadata.name
             throw CoveyError(
                 .conflict, "vm \(name) is \(machine.status.phase.rawValue)",
-                remedy: "stop it first (covey vm stop \(name)), or remove it as it is (covey vm rm -f \(name))",
+                remedy: "stop it first (covey vm stop \(name)), or force the removal (covey vm rm -f \(name))",
                 resource: ResourceReference("vm", name))
         }
         let changed = try await context.repositories.machines.updateSpec(
@@ -125,7 +125,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
                 let name = machine.metadata.name
                 throw CoveyError(
                     .conflict, "vm \(name) is protected against deletion",
-                    remedy: "take that back first: covey vm protect --off \(name)",
+                    remedy: "remove the protection first: covey vm protect --off \(name)",
                     resource: ResourceReference("vm", name))
             }
             spec.wanted = .stopped
@@ -136,7 +136,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
 
     /// A machine by name or id.
     func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         return try await context.repositories.machines.get(try Tenant(named: tenant), name)
     }
 

@@ -50,7 +50,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         if let copy = copies.first {
             throw CoveyError(
                 .conflict, "volume \(volume.metadata.name) is being copied to \(copy.metadata.name)",
-                remedy: "wait until that is ready", resource: ResourceReference("volume", volume.metadata.name))
+                remedy: "wait until the copy has finished", resource: ResourceReference("volume", volume.metadata.name))
         }
         let changed = try await context.repositories.volumes.requestRemoval(
             volume.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID))
@@ -114,7 +114,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
     }
 
     private func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request names no vm") }
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         return try await context.repositories.machines.get(try Tenant(named: tenant), name)
     }
 

@@ -28,7 +28,7 @@ package struct ListeningSocket: ~Copyable, Sendable {
         try makeFolder(folder, mode: 0o755)
         guard let lock = try FileLock.acquire("\(path).lock") else {
             throw CoveyError(
-                .conflict, "another covey daemon serves at \(path)",
+                .conflict, "another covey daemon is listening on \(path)",
                 remedy: "use that one, stop it, or give this one another --root")
         }
         try removeTree(hidden)
