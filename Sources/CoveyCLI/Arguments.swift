@@ -79,36 +79,18 @@ extension [KeyValue] {
     var map: [String: String] { Dictionary(map { ($0.key, $0.value) }) { _, last in last } }
 }
 
-/// `HOST:GUEST` or `HOST:GUEST:MODE`: a file of this host and its path in a machine.
-struct FileArgument: ExpressibleByArgument, Hashable, Sendable {
-    /// Its path here.
-    let source: String
-    /// Its path in the machine.
-    let target: String
-    /// Its mode there; nil is the one that it has here.
-    let mode: UInt32?
+extension HostFile: ExpressibleByArgument {
+    package init?(argument: String) { self.init(argument) }
 
-    init(_ source: String, to target: String, mode: UInt32?) {
-        self.source = source
-        self.target = target
-        self.mode = mode
-    }
-
-    init?(argument: String) {
-        // A path here may have colons, one in the machine none: it begins behind the last `:/`.
-        guard let place = argument.indices.last(where: { argument[$0...].hasPrefix(":/") }),
-            place != argument.startIndex
-        else { return nil }
-        source = String(argument[..<place])
-        let parts = argument[argument.index(after: place)...].split(separator: ":", omittingEmptySubsequences: false)
-        guard parts.count <= 2, let target = parts.first else { return nil }
-        self.target = String(target)
-        guard parts.count == 2 else {
-            mode = nil
-            return
+    /// Reads the first-boot files of the VM `name`. Errors: ``ErrorCode/notFound``; ``ErrorCode/exhausted``.
+    static func load(_ named: [HostFile], userData: String?, name: String?) async throws -> [MachineFile] {
+        let seed = userData.map { CloudSeed(userData: $0, name: name) }
+        guard !named.isEmpty || seed != nil else { return [] }
+        let files = try await BlockingPool("covey-files").run { () throws -> [MachineFile] in
+            try named.map { try $0.read() } + (seed?.files() ?? [])
         }
-        guard let mode = UInt32(parts[1], radix: 8), mode <= 0o777, !parts[1].hasPrefix("+") else { return nil }
-        self.mode = mode
+        try MachineFile.check(files)
+        return files
     }
 
     /// Reads it. Blocks.

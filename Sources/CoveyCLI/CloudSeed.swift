@@ -4,7 +4,7 @@ internal import CoveyModel
 ///
 /// Source: cloud-init's documentation of NoCloud, "local filesystem".
 struct CloudSeed: Sendable {
-    private static let folder = "/var/lib/cloud/seed/nocloud"
+    private static let folder = HostFile.seedDirectory
 
     /// The user's file.
     let userData: String
@@ -14,7 +14,7 @@ struct CloudSeed: Sendable {
     /// The files of the seed. Blocks. Errors: ``ErrorCode/notFound``; ``ErrorCode/invalid`` for what cloud-init would pass
     /// over in silence.
     func files() throws -> [MachineFile] {
-        let data = try FileArgument(userData, to: "\(Self.folder)/user-data", mode: 0o600).read()
+        let data = try HostFile(userData, to: "\(Self.folder)/user-data", mode: 0o600).read()
         guard let content = data.content, Self.isKnown(content) else {
             throw CoveyError(
                 .invalid, "\(userData) is not valid cloud-init user data",

@@ -1,4 +1,4 @@
-package import CoveyAPI
+internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
 internal import SwiftProtobuf

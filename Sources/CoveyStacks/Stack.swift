@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 
 /// One thing that a stack declares, or that exists, by the fields of its kind.
 package struct StackResource: Hashable, Sendable {

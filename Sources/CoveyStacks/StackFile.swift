@@ -127,6 +127,16 @@ package struct StackFile {
             }
             fields["command"] = .list(words)
         }
+        if let size = fields.removeValue(forKey: "shmSize").flatMap({ ByteCount($0.shown) }) {
+            var mounts = [TmpfsMount(sharedMemory: size).description]
+            if case .list(let others)? = fields["tmpfs"] { mounts += others }
+            fields["tmpfs"] = .list(mounts.sorted())
+        }
+        if fields["health"] == .text("none"), fields.keys.count(where: { $0.hasPrefix("health") }) > 1 {
+            throw refusal(
+                key, "vm \(name) configures a health check but has health: none", remedy: "remove the other health keys"
+            )
+        }
         return StackResource(kind, name, fields)
     }
 
@@ -233,7 +243,7 @@ package struct StackFile {
     private func canonical(_ node: Yams.Node, _ field: StackField) throws(CoveyError) -> [String] {
         guard let scalar = node.scalar else { throw wrong(node, field) }
         let text = scalar.style == .plain ? InputText.trimmed(scalar.string) : scalar.string
-        if let hint = StackHint.forValue(text, of: field.name) {
+        if let hint = StackHint.forValue(text, of: field) {
             throw refusal(node, "\"\(text)\" is not valid for \(field.name)", remedy: hint)
         }
         guard !text.isEmpty || field.isCommand, let texts = field.canonical(text) ?? field.canonical(text.lowercased())

@@ -6,6 +6,7 @@ enum StackHint {
     private static let synonyms = [
         "services": "machines", "vms": "machines", "name": "stack", "environment": "env", "depends_on": "after",
         "mem_limit": "memory", "working_dir": "workdir", "healthcheck": "health", "publish": "ports", "cmd": "args",
+        "env_file": "envFile", "shm_size": "shmSize", "stop_grace_period": "stopTimeout",
     ]
 
     /// The remedy for an unknown key.
@@ -16,15 +17,14 @@ enum StackHint {
     }
 
     /// The remedy for a value that cannot be what was meant; nil for any other.
-    static func forValue(_ text: String, of field: String) -> String? {
-        switch field {
-        case "memory", "disk", "size", "scratch":
+    static func forValue(_ text: String, of field: StackField) -> String? {
+        switch field.name {
+        case "size", "scratch":
             return Int64(text.prefix { $0 != ":" }).flatMap { ByteCount($0).missingUnitHint }
-        case "idleStop": return UInt(text).map { "a duration needs a unit: write \($0)s, \($0)m or \($0)h" }
         case "volumes":
             guard let first = text.first, "/.~".contains(first) else { return nil }
             return "volumes takes NAME:PATH; list a host directory under shares, with its absolute path"
-        case _: return nil
+        case _: return field.unitHint(text)
         }
     }
 }

@@ -1,3 +1,5 @@
+package import CoveyModel
+
 /// What a stack may hold, in the order in which it is made.
 package enum StackKind: String, CaseIterable, Sendable {
     case networks, volumes, images, machines
@@ -18,7 +20,7 @@ package enum StackKind: String, CaseIterable, Sendable {
         case .networks: StackField.ofNetworks
         case .volumes: StackField.ofVolumes
         case .images: StackField.ofImages
-        case .machines: StackField.ofMachines + StackField.ofProcesses
+        case .machines: StackField.ofMachines
         }
     }
 

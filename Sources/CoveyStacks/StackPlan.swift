@@ -94,7 +94,7 @@ package struct StackPlan: Hashable, Sendable {
             return StackStep(action: .keep, resource: declared, there: existing, differences: [])
         }
         let differences = declared.kind.fields.compactMap { field -> StackStep.Difference? in
-            guard field.name != "after", let wanted = declared.fields[field.name],
+            guard field.isCompared, let wanted = declared.fields[field.name],
                 !field.isFulfilled(wanted, by: existing.fields[field.name])
             else { return nil }
             return StackStep.Difference(

@@ -24,8 +24,6 @@ extension Stack {
                     }
                 case .machines:
                     resource.dropChosen()
-                    // The command includes them.
-                    resource.fields["args"] = nil
                     if !resource.unsaid.isEmpty {
                         let what = resource.unsaid.joined(separator: ", ")
                         notes.append("vm \(resource.name) has settings that cannot be exported: \(what)")
@@ -85,7 +83,6 @@ extension Stack {
 extension StackResource {
     /// Leaves out what the daemon chose, where another host would choose otherwise.
     fileprivate mutating func dropChosen() {
-        fields["kernel"] = nil
         if case .list(let texts)? = fields["networks"] {
             fields["networks"] = .list(
                 texts.compactMap { NetworkAttachment($0) }.map { attachment in
@@ -97,18 +94,11 @@ extension StackResource {
         }
     }
 
-    /// Leaves out what says nothing.
+    /// Omits defaults and keys that are not exported. An empty list of networks is not the default.
     fileprivate mutating func dropEmpty() {
-        for field in kind.fields where fields[field.name] == field.empty && field.name != "networks" {
-            fields[field.name] = nil
+        for field in kind.fields where field.name != "networks" {
+            let value = fields[field.name]
+            if !field.isExported || value == field.empty || value == field.standard { fields[field.name] = nil }
         }
-        for (name, value) in Self.standard[kind] ?? [:] where fields[name] == value { fields[name] = nil }
     }
-
-    private static let standard: [StackKind: [String: StackValue]] = [
-        .networks: ["mtu": .number(1450), "egress": .text("open"), "block6": .text("none")],
-        .machines: [
-            "restart": .text("never"), "accel": .text("auto"), "egress": .text("network"), "ready": .text("image"),
-        ],
-    ]
 }

@@ -184,13 +184,13 @@ import Testing
         try makeFolder(folder)
         defer { do { try removeTree(folder) } catch { Issue.record(error) } }
         try writeFileAtomically("\(folder)/a:b", Array("x".utf8), mode: 0o750)
-        let plain = try #require(FileArgument(argument: "\(folder)/a:b:/etc/x"))
+        let plain = try #require(HostFile(argument: "\(folder)/a:b:/etc/x"))
         #expect(try plain.read() == MachineFile(path: "/etc/x", mode: 0o750, content: Array("x".utf8)))
-        #expect(try #require(FileArgument(argument: "\(folder)/a:b:/etc/x:0600")).read().mode == 0o600)
+        #expect(try #require(HostFile(argument: "\(folder)/a:b:/etc/x:0600")).read().mode == 0o600)
         for wrong in ["/x", "x:y", ":/x", "/x:/y:z", "/x:/y:1777", "/x:/y:600:1"] {
-            #expect(FileArgument(argument: wrong) == nil, "\(wrong)")
+            #expect(HostFile(argument: wrong) == nil, "\(wrong)")
         }
-        let missing = try #require(FileArgument(argument: "\(folder)/none:/x"))
+        let missing = try #require(HostFile(argument: "\(folder)/none:/x"))
         #expect(throws: CoveyError.self) { try missing.read() }
         #expect(throws: CoveyError.self) {
             try MachineFile.check([MachineFile(path: "/x", content: [UInt8](repeating: 0, count: 262_145))])

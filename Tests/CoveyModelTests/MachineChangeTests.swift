@@ -79,6 +79,20 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
         }
     }
 
+    @Test("each lifecycle change is listed once")
+    func lifecycle() {
+        let old = Self.machine(.running)
+        var new = old
+        new.spec.idleStopMilliseconds = 60_000
+        new.spec.startAtBoot = true
+        new.spec.expiresAt = Timestamp(milliseconds: 0)
+        new.spec.health = HealthCheck(Probe(.tcp(port: 80)))
+        let fields = MachineChangePlan(from: old, to: new, live: []).fields
+        #expect(fields.map(\.field) == ["health", "expiresAt", "idleStop", "startAtBoot"])
+        #expect(fields.contains(FieldChange(field: "idleStop", from: nil, to: "1m")))
+        #expect(fields.last == FieldChange(field: "startAtBoot", from: "false", to: "true"))
+    }
+
     @Test("what a run has already needs no start")
     func takenBack() throws {
         var machine = Self.machine(.running)

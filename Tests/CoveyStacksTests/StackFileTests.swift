@@ -65,6 +65,8 @@ private let shop = """
             ("stack: a\nmachines:\n  web: { image: x, env: [A] }", "s.yaml:3:26", "has no value"),
             ("stack: a\nmachines:\n  web: { image: x, command: a && b }", "s.yaml:3:29", "shell syntax"),
             ("stack: a\nmachines:\n  web: { <<: x }", "s.yaml:3:14", "merged"),
+            ("stack: a\nmachines:\n  web: { image: x, ttl: 60 }", "s.yaml:3:25", "not valid for ttl"),
+            ("stack: a\nmachines:\n  web: { image: x, health: none, healthFailures: 1 }", "s.yaml:3:3", "health: none"),
             ("stack: a\nstack: b", "s.yaml:1:1", "twice"),
             ("networks: {}", "s.yaml:1:1", "no name"),
             ("", "s.yaml", "no stack"),

@@ -163,12 +163,12 @@ import Testing
         #expect(!text.contains("mac=") && !text.contains("10.88") && !text.contains("restart"), "\(text)")
         #expect(try StackPlan(StackFile.read(text, path: "s.yaml"), there: there).isDone, "\(text)")
         // What no stack can say is not dropped in silence.
-        machine.spec.sshKeys = ["ssh-ed25519 x"]
+        machine.spec.files = [MachineFile(path: "/x", mode: 0o644, size: 1)]
         machine.spec.program?.user = "dev"
         machine.spec.expiresAt = Timestamp(milliseconds: 1)
         let told = Stack.exported("shop", [StackResource(machine)]).notes
         let line = try #require(told.first)
-        for what in ["vm web ", "ssh keys", "time to live", "program's user"] {
+        for what in ["vm web ", "files", "time to live", "command's user"] {
             #expect(line.contains(what), "\(told)")
         }
     }

@@ -1,4 +1,3 @@
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveyStacks
@@ -30,7 +29,10 @@ struct StackApplication: Sendable {
             case .keep: return []
             case .change: return try await change(step, dryRun: dryRun).filter { $0.applies == .nextStart }
             case .create, .replace, .remove:
-                if dryRun { return [] }
+                if dryRun {
+                    if step.action != .remove { _ = try await step.resource.machineFiles() }
+                    return []
+                }
                 // What is taken away first must be able to come back.
                 if step.action == .replace { try await requireParts(of: step.resource) }
                 if step.action != .create { try await remove(step.resource) }
@@ -54,31 +56,38 @@ struct StackApplication: Sendable {
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: try await makeImage(resource)
         case .machines:
-            var request = resource.machineRequest(stack: stack)
-            for folder in request.shares { _ = try SharePlace(named: folder) }
-            let image = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
-            if var words = resource.list("args"), !words.isEmpty {
-                if let image, let known = try await client.configuration(of: image) { words = known.entrypoint + words }
-                request.program = Program(arguments: words)
-            }
-            let made = try await client.createMachine(request)
+            let made = try await client.createMachine(try await request(for: resource))
             try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
         }
     }
 
+    /// The complete request for a VM. Reads its files and pulls its image.
+    private func request(for resource: StackResource) async throws -> MachineRequest {
+        var request = try resource.machineRequest(stack: stack)
+        request.files = try await resource.machineFiles()
+        for folder in request.shares { _ = try SharePlace(named: folder) }
+        let image = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
+        let arguments = resource.list("args") ?? []
+        guard !arguments.isEmpty || request.imageHealth != nil else { return request }
+        var configuration: ImageConfiguration?
+        if let image { configuration = try await client.configuration(of: image) }
+        if !arguments.isEmpty { request.program = Program(arguments: (configuration?.entrypoint ?? []) + arguments) }
+        // A stack may set healthAction for a VM that has no health check.
+        if configuration?.healthCheck == nil { request.imageHealth?.then = nil }
+        if request.imageHealth?.isEmpty == true { request.imageHealth = nil }
+        return request
+    }
+
     /// Whether all that a machine names is there; its image is fetched. Errors: ``ErrorCode/notFound``.
     private func requireParts(of resource: StackResource) async throws {
-        let request = resource.machineRequest(stack: stack)
-        for folder in request.shares { _ = try SharePlace(named: folder) }
+        let request = try await request(for: resource)
         if let kernel = request.kernel { _ = try await client.kernel(kernel) }
         for attachment in request.networks ?? [] { _ = try await client.network(attachment.network) }
         for mount in request.volumes { _ = try await client.volume(mount.volume) }
         try await MissingImage(name: request.image, quiet: quiet).require(client)
         // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
-        var trial = MachineRequest(image: request.image)
-        (trial.runtime, trial.environment) = (request.runtime, request.environment)
-        (trial.cpus, trial.memory, trial.disk) = (request.cpus, request.memory, request.disk)
-        (trial.kernel, trial.networks) = (request.kernel, [])
+        var trial = request
+        (trial.name, trial.ports, trial.volumes, trial.networks) = (nil, [], [], [])
         _ = try await client.createMachine(trial, dryRun: true)
     }
 

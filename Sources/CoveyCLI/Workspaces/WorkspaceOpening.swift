@@ -1,4 +1,3 @@
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem

@@ -64,13 +64,7 @@ package struct MachineChange: Hashable, Sendable {
         let name = machine.metadata.name
         for volume in detach { try machine.spec.detach(volume, from: name) }
         for mount in attach { try machine.spec.attach(mount, to: name, limit: limit) }
-        if let cpus { machine.spec.cpus = cpus }
-        if let memory { machine.spec.memory = memory }
-        if let restart { machine.spec.restart = restart }
-        if let stopTimeout { machine.spec.stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds }
-        if let description { machine.spec.description = description.isEmpty ? nil : description }
-        for name in removedEnvironment { machine.spec.environment[name] = nil }
-        machine.spec.environment.merge(environment) { $1 }
+        assignValues(to: &machine.spec)
         for key in removedLabels { machine.metadata.labels[key] = nil }
         machine.metadata.labels.merge(labels) { $1 }
         try life.apply(to: &machine.spec)
@@ -81,6 +75,17 @@ package struct MachineChange: Hashable, Sendable {
                 remedy: "create a VM without --rm", resource: ResourceReference("vm", name))
         }
         machine.spec.protected = protected
+    }
+
+    /// Applies the options that need no check against the current VM. Validation reads them from the result.
+    package func assignValues(to spec: inout MachineSpec) {
+        if let cpus { spec.cpus = cpus }
+        if let memory { spec.memory = memory }
+        if let restart { spec.restart = restart }
+        if let stopTimeout { spec.stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds }
+        if let description { spec.description = description.isEmpty ? nil : description }
+        for name in removedEnvironment { spec.environment[name] = nil }
+        spec.environment.merge(environment) { $1 }
     }
 
     private func applyDisk(to machine: inout VirtualMachine, _ image: ByteCount?) throws(CoveyError) {

@@ -64,29 +64,11 @@ package struct MachineChangePlan: Hashable, Sendable {
         addHardware(old.spec, new.spec, image)
         addVolumes(old.spec.volumes, new.spec.volumes)
         addNetworks(old.spec, new.spec)
-        add("restart", old.spec.restart.description, new.spec.restart.description)
-        add("stopTimeout", old.spec.stopTimeout.text, new.spec.stopTimeout.text)
         addEnvironment(old.spec.environment, new.spec.environment)
-        add("health", old.spec.health?.description, new.spec.health?.description)
-        add("expiresAt", old.spec.expiresAt?.description, new.spec.expiresAt?.description)
-        add("idleStop", old.spec.idleStop?.text, new.spec.idleStop?.text)
-        add("startAtBoot", "\(old.spec.startAtBoot)", "\(new.spec.startAtBoot)")
-        add("onHostShutdown", old.spec.onHostShutdown?.rawValue, new.spec.onHostShutdown?.rawValue)
-        add("description", old.spec.description, new.spec.description)
-        add("protected", "\(old.spec.protected)", "\(new.spec.protected)")
-        addLife(old.spec, new.spec)
+        fields += MachineField.all.compactMap { $0.change(from: old, to: new) }
         for key in Set(old.metadata.labels.keys).union(new.metadata.labels.keys).sorted() {
             add("labels.\(key)", old.metadata.labels[key], new.metadata.labels[key])
         }
-    }
-
-    private mutating func addLife(_ old: MachineSpec, _ new: MachineSpec) {
-        add("health", old.health?.description, new.health?.description)
-        add("expiresAt", old.expiresAt?.description, new.expiresAt?.description)
-        add("idleStop", old.idleStop?.text, new.idleStop?.text)
-        add("startAtBoot", "\(old.startAtBoot)", "\(new.startAtBoot)")
-        let (before, after) = (old.onHostShutdown ?? .stop, new.onHostShutdown ?? .stop)
-        add("onHostShutdown", before.rawValue, after.rawValue)
     }
 
     /// Why the change cannot be made; nil where it can. ``ErrorCode/conflict``.
@@ -193,9 +175,6 @@ package struct MachineChangePlan: Hashable, Sendable {
                     applies: isFixed ? .refused : .now,
                     reason: isFixed ? "networks can only be changed while the VM is stopped" : nil))
         }
-        add("ports", old.ports.text, new.ports.text)
-        add("egress", old.egress?.description, new.egress?.description)
-        add("networkLimit", old.networkLimit?.text("packets"), new.networkLimit?.text("packets"))
     }
 
     private mutating func addEnvironment(_ old: [String: String], _ new: [String: String]) {
@@ -226,19 +205,5 @@ extension [NetworkAttachment] {
             ? nil
             : map { attachment in attachment.network + (attachment.address.map { ":ip=\($0)" } ?? "") }
                 .joined(separator: ",")
-    }
-}
-
-extension [PublishedPort] {
-    fileprivate var text: String? { isEmpty ? nil : map(\.description).joined(separator: ",") }
-}
-
-extension TrafficLimit {
-    /// As the command line takes it.
-    fileprivate func text(_ operations: String) -> String {
-        var parts = bytesPerSecond.map { ["\(ByteCount($0))"] } ?? []
-        if let burstBytes { parts.append("burst=\(ByteCount(burstBytes))") }
-        if let operationsPerSecond { parts.append("\(operations)=\(operationsPerSecond)") }
-        return parts.joined(separator: ",")
     }
 }

@@ -76,13 +76,8 @@ package enum MachineLife {
     package static let expiryWarning = Duration.seconds(600)
     private static let longest: Int64 = 366 * 86_400_000
 
-    /// Errors: ``ErrorCode/invalid`` for a time to live out of bounds.
-    package static func check(ttl: Duration) throws(CoveyError) { try check(ttl, "--ttl") }
-
-    /// Errors: ``ErrorCode/invalid`` for an idle time out of bounds.
-    package static func check(idleStop: Duration) throws(CoveyError) { try check(idleStop, "--idle-stop") }
-
-    private static func check(_ time: Duration, _ option: String) throws(CoveyError) {
+    /// Errors: ``ErrorCode/invalid`` if the duration given for `option` is out of range.
+    package static func check(_ time: Duration, _ option: String) throws(CoveyError) {
         guard (1000...longest).contains(time.wholeMilliseconds) else {
             throw CoveyError(
                 .invalid, "\(option) \(time.text) is out of range", remedy: "use 1s to 366d, such as 2h, or none")
@@ -91,9 +86,6 @@ package enum MachineLife {
 }
 
 extension MachineSpec {
-    /// After how long without use the daemon stops it; nil is never.
-    package var idleStop: Duration? { idleStopMilliseconds.map { .milliseconds($0) } }
-
     /// How long the guest may take to go down before it is forced.
     package var stopGrace: Duration {
         guard let hold else { return stopTimeout }

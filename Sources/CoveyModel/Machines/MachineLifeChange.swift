@@ -27,8 +27,8 @@ package struct MachineLifeChange: Hashable, Sendable {
 
     /// Errors: ``ErrorCode/invalid`` for times that no machine can have.
     package func check() throws(CoveyError) {
-        if case .after(let time) = expiry { try MachineLife.check(ttl: time) }
-        if case .after(let time) = idleStop { try MachineLife.check(idleStop: time) }
+        if case .after(let time) = expiry { try MachineLife.check(time, "--ttl") }
+        if case .after(let time) = idleStop { try MachineLife.check(time, "--idle-stop") }
     }
 
     /// Applies it, once it is resolved. Errors: ``ErrorCode/invalid`` for what no machine can have.
@@ -122,6 +122,9 @@ package struct HealthChange: Hashable, Sendable {
 
     /// Whether nothing is changed.
     package var isEmpty: Bool { self == HealthChange() }
+
+    /// Sets the probe; nil removes the health check.
+    package mutating func setProbe(_ probe: Probe.Action?) { (action, isRemoved) = (probe, probe == nil) }
 
     /// The check that follows from one, or from none. Errors: ``ErrorCode/invalid``.
     package func applied(to old: HealthCheck?) throws(CoveyError) -> HealthCheck? {

@@ -23,9 +23,25 @@ extension NetworkAttachment {
             }
         }
     }
+
+    /// The text that ``init(_:)`` parses.
+    package var text: String {
+        let choices = [address.map { "ip=\($0)" }, address6.map { "ip6=\($0)" }, mac.map { "mac=\($0)" }].compactMap {
+            $0
+        }
+        return choices.isEmpty ? network : "\(network):\(choices.joined(separator: ","))"
+    }
 }
 
 extension TrafficLimit {
+    /// As the command line takes it.
+    func text(_ operations: String) -> String {
+        var parts = bytesPerSecond.map { ["\(ByteCount($0))"] } ?? []
+        if let burstBytes { parts.append("burst=\(ByteCount(burstBytes))") }
+        if let operationsPerSecond { parts.append("\(operations)=\(operationsPerSecond)") }
+        return parts.joined(separator: ",")
+    }
+
     /// Reads `SIZE[,burst=SIZE][,WORD=N]`, or the parts behind it alone; sizes are bytes per second as in ``ByteCount``.
     /// Nil for anything else.
     ///

@@ -1,4 +1,3 @@
-internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyStore
 

@@ -82,7 +82,7 @@ extension SnapshotService {
             of: try await owned(manifest.snapshot.spec.machine, tenant), on: context.settings.node)
         try Names.checkLabel(snapshot.metadata.name, kind: "snapshot")
         try context.validation.check(labels: snapshot.metadata.labels)
-        try context.validation.check(imported: snapshot.spec.content)
+        try context.validation.check(snapshot.spec.content)
         let image = try await image(of: manifest, tenant, requestID: requestID)
         let kernel = try await kernel(of: manifest, tenant)
         snapshot.spec.content.image = image.metadata.name
@@ -150,28 +150,5 @@ extension SnapshotService {
             .notFound, "the snapshot requires kernel \(release), which is not present",
             remedy: "import its .deb or kernel file with covey kernel import",
             resource: ResourceReference("kernel", release))
-    }
-}
-
-extension MachineValidation {
-    /// Whether machines that begin with a snapshot from elsewhere can be here.
-    func check(imported spec: MachineSpec) throws(CoveyError) {
-        try check(cpus: spec.cpus)
-        try check(memory: spec.memory)
-        if let disk = spec.disk { try check(disk: disk) }
-        try check(volumes: spec.volumes, scratch: nil)
-        try check(networks: spec.networks)
-        try check(environment: spec.environment)
-        try check(stopTimeout: spec.stopTimeoutMilliseconds)
-        if let idle = spec.idleStop { try MachineLife.check(idleStop: idle) }
-        try check(description: spec.description)
-        if let program = spec.program { try check(program) }
-        try check(runtime: spec.runtime, taken: spec.volumes.map(\.path))
-        try spec.readyProbe?.check()
-        try spec.health?.probe.check()
-        try spec.egress?.check()
-        try spec.networkLimit?.check("--network-limit")
-        try spec.diskLimit?.check("--disk-limit")
-        try ShellAccess.check(machineKeys: spec.sshKeys)
     }
 }

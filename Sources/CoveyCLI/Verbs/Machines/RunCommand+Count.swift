@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem
@@ -24,7 +23,7 @@ extension RunCommand {
         let isFixed = machine.networks.network.compactMap(\.attachment).contains {
             $0.address != nil || $0.address6 != nil || $0.mac != nil
         }
-        guard machine.networks.publish.isEmpty, !isFixed, machine.volume.allSatisfy(\.readOnly) else {
+        guard machine.networks.publish.isEmpty, !isFixed, machine.storage.volume.allSatisfy(\.readOnly) else {
             throw ValidationError(
                 "several VMs cannot share a published port, a fixed address or a writable volume: omit it, "
                     + "then add it to one VM with covey vm set")

@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 
@@ -9,7 +8,9 @@ extension RunCommand {
         var others = try machine.request(image: "", program: nil)
         others.name = nil
         let usual = try MachineOptions.parse([]).request(image: "", program: nil)
-        guard others == usual, machine.file.isEmpty, machine.userData == nil, machine.wait == nil, !dryRun else {
+        guard others == usual, machine.storage.file.isEmpty, machine.storage.userData == nil, machine.wait == nil,
+            !dryRun
+        else {
             throw ValidationError(
                 "a pool's VMs are configured by its snapshot: the only VM options allowed with --pool are "
                     + "--name and --timeout")

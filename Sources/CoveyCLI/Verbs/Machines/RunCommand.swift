@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 internal import Glibc
@@ -22,8 +21,8 @@ struct RunCommand: Verb {
             """)
 
     @OptionGroup var machine: MachineOptions
-    @OptionGroup var process: CommandOptions
-    @OptionGroup var global: GlobalOptions
+    @OptionGroup(title: "Process options") var process: CommandOptions
+    @OptionGroup(title: "Global options") var global: GlobalOptions
 
     @Option(help: "Take a pre-warmed VM from this pool.")
     var pool: String?

@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 
@@ -16,8 +15,8 @@ struct VMCreateCommand: Verb {
             """)
 
     @OptionGroup var machine: MachineOptions
-    @OptionGroup var process: CommandOptions
-    @OptionGroup var global: GlobalOptions
+    @OptionGroup(title: "Process options") var process: CommandOptions
+    @OptionGroup(title: "Global options") var global: GlobalOptions
 
     @Flag(name: .shortAndLong, help: "Do not wait; same as --wait created.")
     var detach = false

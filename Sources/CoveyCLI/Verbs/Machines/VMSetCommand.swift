@@ -18,7 +18,7 @@ struct VMSetCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    @OptionGroup var changes: MachineChangeOptions
+    @OptionGroup(title: "VM options") var changes: MachineChangeOptions
 
     @Flag(name: .customLong("dry-run"), help: "Validate and show the changes without applying them.")
     var dryRun = false

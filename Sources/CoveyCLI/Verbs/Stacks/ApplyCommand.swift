@@ -60,7 +60,8 @@ struct ApplyCommand: Verb {
             Standard.output(String(decoding: try encoder.encode(StackSchema.value), as: UTF8.self) + "\n")
             return 0
         }
-        let stack = try StackFile.read(try await ApplyCommand.text(of: file), path: file == "-" ? "stdin" : file)
+        let declared = try StackFile.read(try await ApplyCommand.text(of: file), path: file == "-" ? "stdin" : file)
+        let stack = try await BlockingPool("covey-stack").run { try StackInputs(file: file).resolve(declared) }
         return try await global.connect { client in
             let plan = try StackPlan(
                 stack, there: try await StackApplication.present(client),
@@ -95,7 +96,7 @@ struct ApplyCommand: Verb {
 }
 
 /// A step as it is printed.
-private struct PlannedStep: Encodable {
+struct PlannedStep: Encodable {
     struct Field: Encodable {
         let name: String
         let from: String?
@@ -113,6 +114,14 @@ private struct PlannedStep: Encodable {
         action = step.action.rawValue
         kind = step.resource.kind.singular
         name = step.resource.name
-        fields = step.differences.map { Field(name: $0.field, from: $0.from?.shown, to: $0.to.shown) }
+        fields = step.differences.map { difference in
+            // Env files usually hold secrets.
+            let hidesValues = difference.field == "env" && step.resource.fields["envFile"] != nil
+            func shown(_ value: StackValue) -> String {
+                guard hidesValues, case .map(let pairs) = value else { return value.shown }
+                return StackValue.list(pairs.keys.sorted()).shown
+            }
+            return Field(name: difference.field, from: difference.from.map(shown), to: shown(difference.to))
+        }
     }
 }

@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyClient
 internal import CoveyModel
 
@@ -17,7 +16,7 @@ struct WorkspaceOpenCommand: Verb {
             """)
 
     @OptionGroup var machine: MachineOptions
-    @OptionGroup var global: GlobalOptions
+    @OptionGroup(title: "Global options") var global: GlobalOptions
 
     @Option(help: "The image (default: workspace.image from the user configuration, else debian).")
     var image: String?

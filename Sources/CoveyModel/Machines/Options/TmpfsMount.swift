@@ -13,6 +13,9 @@ package struct TmpfsMount: Hashable, Codable, Sendable, CustomStringConvertible 
         self.options = options
     }
 
+    /// `/dev/shm` with the given size.
+    package init(sharedMemory size: ByteCount) { self.init(path: "/dev/shm", options: ["size=\(size.bytes)"]) }
+
     /// Parses `PATH[:OPTION,…]`. Errors: ``ErrorCode/invalid``.
     package init(text: String) throws(CoveyError) {
         let path = text.prefix { $0 != ":" }

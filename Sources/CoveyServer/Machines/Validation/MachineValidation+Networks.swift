@@ -1,23 +1,8 @@
-internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyStore
 
 extension MachineValidation {
-    /// Whether interfaces, ports, policy and limits can be a machine's, as far as that can be told without the store.
-    func check(networks request: MachineRequest) throws(CoveyError) {
-        try check(networks: request.networks ?? [])
-        try PublishedPort.check(request.ports)
-        if request.networks == [], !request.ports.isEmpty {
-            throw CoveyError(
-                .invalid, "a VM without a network cannot publish ports",
-                remedy: "omit --network none or --publish")
-        }
-        try request.egress?.check()
-        try request.networkLimit?.check("--network-limit")
-        try request.diskLimit?.check("--disk-limit")
-    }
-
     /// Whether these can be a machine's networks.
     func check(networks: [NetworkAttachment]) throws(CoveyError) {
         guard networks.count <= Networks.interfaceLimit else {

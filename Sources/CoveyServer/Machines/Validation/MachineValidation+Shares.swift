@@ -1,4 +1,3 @@
-internal import CoveyAPI
 internal import CoveyModel
 
 extension MachineValidation {
@@ -7,22 +6,22 @@ extension MachineValidation {
 
     /// Whether a machine can see folders of the host as a request wants it. Whether they are there is found out with their
     /// user's rights alone, when the machine starts.
-    func check(shares request: MachineRequest) throws(CoveyError) {
-        guard !request.shares.isEmpty else { return }
-        guard request.shares.count <= SharedFolder.limit else {
+    func check(shares spec: MachineSpec) throws(CoveyError) {
+        guard !spec.shares.isEmpty else { return }
+        guard spec.shares.count <= SharedFolder.limit else {
             throw CoveyError(
-                .invalid, "too many shared directories (\(request.shares.count))",
+                .invalid, "too many shared directories (\(spec.shares.count))",
                 remedy: "share at most \(SharedFolder.limit), or share a common parent directory")
         }
-        if let driver = request.driver, !driver.sharesFolders {
+        if let driver = spec.driver, !driver.sharesFolders {
             let able = DriverName.allCases.filter(\.sharesFolders).map(\.rawValue).joined(separator: " and ")
             throw CoveyError(
                 .unsupported, "the \(driver.rawValue) driver does not support shared directories",
                 remedy: "\(able) support them; \(MachineValidation.otherWays)")
         }
-        var paths = Set(request.volumes.map { MachineValidation.plain($0.path) })
-        if let scratch = request.scratch { paths.insert(MachineValidation.plain(scratch.path)) }
-        for folder in request.shares {
+        var paths = Set(spec.volumes.map { MachineValidation.plain($0.path) })
+        if let scratch = spec.scratch { paths.insert(MachineValidation.plain(scratch.path)) }
+        for folder in spec.shares {
             let host = folder.hostPath
             guard host.hasPrefix("/"), host.utf8.count <= MachineValidation.longestPath, !host.utf8.contains(0) else {
                 throw CoveyError(

@@ -1,13 +1,13 @@
-package import CoveyAPI
 package import CoveyModel
 
-/// The one place that says what a machine may be.
+/// Validates VM options. Create, update and snapshot import all use the same check of a spec.
 package struct MachineValidation: Sendable {
     private static let leastMemory = ByteCount.mebibytes(64)
     private static let mostMemory = ByteCount.gibibytes(1024)
     private static let leastDisk = ByteCount.mebibytes(16)
     private static let mostDisk = ByteCount.gibibytes(64 * 1024)
     private static let longestStop: Int64 = 3_600_000
+    private static let longestDescription = 1024
 
     private let defaults: MachineDefaults
     private let limits: MachineLimits
@@ -26,54 +26,78 @@ package struct MachineValidation: Sendable {
         try Names.checkImage(request.image)
         if let kernel = request.kernel { try Names.checkKernel(kernel) }
         try check(labels: request.labels)
-        let cpus = request.cpus ?? defaults.cpus
-        let memory = request.memory ?? defaults.memory
-        try check(cpus: cpus)
-        try check(memory: memory)
-        if let disk = request.disk { try check(disk: disk) }
-        try check(volumes: request.volumes, scratch: request.scratch)
-        try check(shares: request)
-        try check(environment: request.environment)
-        try MachineFile.check(request.files)
-        try ShellAccess.check(machineKeys: request.sshKeys)
-        if let program = request.program { try check(program) }
-        var spec = MachineSpec(
-            image: request.image, wanted: request.noStart ? .stopped : .running, cpus: cpus, memory: memory,
-            disk: request.disk, kernel: request.kernel, driver: request.driver,
-            accel: request.accel ?? defaults.accel, restart: request.restart ?? .never, program: request.program,
-            environment: request.environment, removeWhenStopped: request.removeWhenStopped,
-            ready: request.ready ?? (request.readyProbe == nil ? .image : .probe))
-        try check(ready: request.readyProbe, in: spec)
-        spec.readyProbe = request.readyProbe
-        try check(networks: request)
-        spec.ports = request.ports
-        spec.files = request.files
-        spec.sshKeys = request.sshKeys
-        spec.egress = request.egress
-        spec.networkLimit = request.networkLimit
-        spec.diskLimit = request.diskLimit
-        spec.volumes = request.volumes.map { mount in
-            VolumeMount(volume: mount.volume, path: MachineValidation.plain(mount.path), readOnly: mount.readOnly)
-        }
-        try check(description: request.description)
-        guard !request.protected || !request.removeWhenStopped else {
+        var spec = MachineSpec(request, cpus: defaults.cpus, memory: defaults.memory, accel: defaults.accel)
+        try check(spec)
+        if let ttl = request.ttl { try MachineLife.check(ttl, "--ttl") }
+        if request.networks == [], !request.ports.isEmpty {
             throw CoveyError(
-                .invalid, "a VM cannot be both protected and removed when it stops",
-                remedy: "omit --protect or --rm")
+                .invalid, "a VM without a network cannot publish ports", remedy: "omit --network none or --publish")
         }
-        spec.description = request.description.flatMap { $0.isEmpty ? nil : $0 }
-        spec.protected = request.protected
-        spec.scratch = request.scratch.map { ScratchDisk(size: $0.size, path: MachineValidation.plain($0.path)) }
-        if let limit = request.stopTimeout {
-            try check(stopTimeout: limit.wholeMilliseconds)
-            spec.stopTimeoutMilliseconds = limit.wholeMilliseconds
+        spec.volumes = spec.volumes.map {
+            VolumeMount(volume: $0.volume, path: Self.plain($0.path), readOnly: $0.readOnly)
         }
-        var mountPoints = request.volumes.map(\.path) + request.shares.map(\.path)
-        if let scratch = request.scratch { mountPoints.append(scratch.path) }
-        try check(runtime: request.runtime, taken: mountPoints)
-        spec.runtime = request.runtime?.unlessDefault
-        try setLife(of: &spec, request)
+        spec.scratch = spec.scratch.map { ScratchDisk(size: $0.size, path: Self.plain($0.path)) }
         return spec
+    }
+
+    /// Validates the values that an update sets, by putting them into a minimal spec.
+    ///
+    /// The VM's other values are not checked again: they may exceed the limits of the host that handles the call.
+    func check(_ change: MachineChange) throws(CoveyError) {
+        var spec = MachineSpec(image: "", memory: Self.leastMemory, disk: change.disk)
+        spec.volumes = change.attach
+        spec.networks = change.networks ?? []
+        change.assignValues(to: &spec)
+        try check(spec)
+        try check(labels: change.labels)
+    }
+
+    /// Validates every option of a spec.
+    ///
+    /// Errors: ``ErrorCode/invalid`` naming the field; ``ErrorCode/exhausted`` for more memory than the host has.
+    func check(_ spec: MachineSpec) throws(CoveyError) {
+        try check(cpus: spec.cpus)
+        try check(memory: spec.memory)
+        if let disk = spec.disk { try check(disk: disk) }
+        try check(volumes: spec.volumes, scratch: spec.scratch)
+        try check(shares: spec)
+        try check(environment: spec.environment)
+        try MachineFile.check(spec.files)
+        try ShellAccess.check(machineKeys: spec.sshKeys)
+        if let program = spec.program { try check(program) }
+        try check(ready: spec.readyProbe, in: spec)
+        try check(networks: spec.networks)
+        try PublishedPort.check(spec.ports)
+        try spec.egress?.check()
+        try spec.networkLimit?.check("--network-limit")
+        try spec.diskLimit?.check("--disk-limit")
+        try check(description: spec.description)
+        try check(stopTimeout: spec.stopTimeoutMilliseconds)
+        var mountPoints = spec.volumes.map(\.path) + spec.shares.map(\.path)
+        if let scratch = spec.scratch { mountPoints.append(scratch.path) }
+        try check(runtime: spec.runtime, taken: mountPoints)
+        try spec.health?.probe.check()
+        if let idle = spec.idleStop { try MachineLife.check(idle, "--idle-stop") }
+        if spec.removeWhenStopped, spec.protected {
+            throw CoveyError(
+                .invalid, "a VM cannot be both protected and removed when it stops", remedy: "omit --protect or --rm")
+        }
+        if spec.removeWhenStopped, spec.startAtBoot {
+            throw CoveyError(
+                .invalid, "a VM that is removed when it stops cannot start at boot",
+                remedy: "omit --rm or --start-at-boot")
+        }
+    }
+
+    private func check(description: String?) throws(CoveyError) {
+        guard let description else { return }
+        let isPlain = description.unicodeScalars.allSatisfy { $0.value >= 32 && $0.value != 127 || $0 == "\n" }
+        guard description.utf8.count <= MachineValidation.longestDescription, isPlain else {
+            throw CoveyError(
+                .invalid,
+                "the description is longer than \(MachineValidation.longestDescription) bytes or contains "
+                    + "control characters", remedy: "use a short plain text")
+        }
     }
 
     private func check(ready probe: Probe?, in spec: MachineSpec) throws(CoveyError) {
@@ -150,7 +174,7 @@ package struct MachineValidation: Sendable {
         }
     }
 
-    func check(cpus: Int) throws(CoveyError) {
+    private func check(cpus: Int) throws(CoveyError) {
         guard (1...max(limits.cpus, 1)).contains(cpus) else {
             throw CoveyError(
                 .invalid, "\(cpus) CPUs are out of range: the host has \(limits.cpus)",
@@ -158,7 +182,7 @@ package struct MachineValidation: Sendable {
         }
     }
 
-    func check(memory: ByteCount) throws(CoveyError) {
+    private func check(memory: ByteCount) throws(CoveyError) {
         guard memory >= MachineValidation.leastMemory, memory <= MachineValidation.mostMemory else {
             throw CoveyError(
                 .invalid, "memory of \(memory) is out of range",
@@ -171,7 +195,7 @@ package struct MachineValidation: Sendable {
         }
     }
 
-    func check(disk: ByteCount) throws(CoveyError) {
+    private func check(disk: ByteCount) throws(CoveyError) {
         guard disk >= MachineValidation.leastDisk, disk <= MachineValidation.mostDisk else {
             throw CoveyError(
                 .invalid, "a disk of \(disk) is out of range", remedy: disk.missingUnitHint ?? "use --disk 16M to 64T")

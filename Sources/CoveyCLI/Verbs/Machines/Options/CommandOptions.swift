@@ -4,8 +4,7 @@ internal import CoveyModel
 
 /// Decides what a new VM runs, from the image's entrypoint and command and the words after the image.
 struct CommandOptions: ParsableArguments, Sendable {
-    @Option(help: "Run this binary instead of the image's entrypoint and command; \"\" removes the entrypoint.")
-    var entrypoint: String?
+    @Option(.entrypoint) var entrypoint: String?
 
     /// Set by ``Invocation`` when the command was written without `--`.
     @Flag(help: .private)

@@ -5,19 +5,16 @@ internal import Glibc
 
 /// `--env` and `--env-file`.
 struct EnvironmentOptions: ParsableArguments, Sendable {
-    @Option(name: [.long, .customShort("e")], help: "Set a variable: NAME=VALUE, or NAME to pass on your own value.")
+    @Option(.env, short: "e", note: "Use NAME=VALUE, or NAME to pass on your own value.")
     var env: [EnvironmentEntry] = []
 
-    @Option(help: "Read variables from a file of NAME=VALUE lines; --env overrides them.", completion: .file())
+    @Option(.envFile, completion: .file())
     var envFile: [String] = []
 
-    /// The variables; later entries win, and a bare name that the caller has not set is skipped. Reads the files.
+    /// The variables. Reads the files.
     func variables(inheriting caller: [String: String] = ProcessEnvironment.all) throws -> [String: String] {
-        var variables: [String: String] = [:]
-        for entry in try envFile.flatMap({ try EnvironmentEntry.read(file: $0) }) + env {
-            if let value = entry.value ?? caller[entry.name] { variables[entry.name] = value }
-        }
-        return variables
+        EnvironmentEntry.variables(
+            try envFile.flatMap { try EnvironmentEntry.read(file: $0) } + env, inheriting: caller)
     }
 }
 
@@ -34,7 +31,18 @@ struct EnvironmentEntry: ExpressibleByArgument, Hashable, Sendable {
         value = parts.count == 2 ? String(decoding: parts[1], as: UTF8.self) : nil
     }
 
-    fileprivate static func read(file path: String) throws -> [EnvironmentEntry] {
+    /// Later entries win, and a bare name that the caller has not set is skipped.
+    static func variables(_ entries: [EnvironmentEntry], inheriting caller: [String: String] = ProcessEnvironment.all)
+        -> [String: String]
+    {
+        var variables: [String: String] = [:]
+        for entry in entries {
+            if let value = entry.value ?? caller[entry.name] { variables[entry.name] = value }
+        }
+        return variables
+    }
+
+    static func read(file path: String) throws -> [EnvironmentEntry] {
         let bytes: [UInt8]
         do throws(SystemError) { bytes = try readFile(path, limit: 1 << 20) } catch {
             throw CoveyError(

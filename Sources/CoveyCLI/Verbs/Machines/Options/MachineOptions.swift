@@ -1,129 +1,220 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyModel
-internal import CoveySystem
 
-/// What `run` and `vm create` say of a machine.
+/// The VM options of `run`, `vm create` and `workspace open`.
 struct MachineOptions: ParsableArguments, Sendable {
-    @Option(help: "Its name; chosen where it is left out.")
-    var name: String?
+    @Option(help: "Name of the VM (default: generated).") var name: String?
+    @Option(.labels, short: "l", note: "Use KEY=VALUE.") var label: [KeyValue] = []
+    @Option(.description) var description: String?
+    @Flag(.protected) var protect = false
+    @Flag(.noStart) var noStart = false
+    @Option(help: "State to wait for.") var wait: CreateGoal?
+    @Option(help: "Maximum time to wait, such as 90s.") var timeout: DurationArgument?
 
-    @Option(help: "The kernel; the default one where it is left out.")
-    var kernel: String?
+    @OptionGroup(title: "Resource options") var resources: Resources
+    @OptionGroup(title: "Storage options") var storage: Storage
+    @OptionGroup(title: "Network options") var networks: Networking
+    @OptionGroup(title: "Process options") var environment: EnvironmentOptions
+    @OptionGroup(title: "Process options") var runtime: Runtime
+    @OptionGroup(title: "Lifecycle options") var lifecycle: Lifecycle
+    @OptionGroup(title: "Health check options") var health: HealthOptions
 
-    @Option(help: "Virtual CPUs.")
-    var cpus: Int?
-
-    @Option(name: [.long, .customShort("m")], help: "Memory, such as 512M.")
-    var memory: ByteCount?
-
-    @Option(help: "Size of the root disk, such as 4G (default: 10G, sparse).")
-    var disk: ByteCount?
-
-    @Option(help: "A volume and where the VM sees it, as NAME:PATH or NAME:PATH:ro.")
-    var volume: [VolumeMount] = []
-
-    @Option(help: "A disk that lives and dies with the VM, as SIZE or SIZE:PATH; the path is /scratch.")
-    var scratch: ScratchDisk?
-
-    @Option(help: "A directory of the host and where the VM sees it live, as HOSTDIR:PATH or HOSTDIR:PATH:ro.")
-    var share: [SharedFolder] = []
-
-    @OptionGroup var networks: MachineNetworkOptions
-
-    @OptionGroup var environment: EnvironmentOptions
-
-    @Option(
-        help: "A file that it gets before its program begins for the first time, as HOST:GUEST or HOST:GUEST:MODE.")
-    var file: [FileArgument] = []
-
-    @Option(
-        name: .customLong("user-data"),
-        help: "A file for cloud-init, which the image has to have: what it does at the VM's first boot.",
-        completion: .file())
-    var userData: String?
-
-    @Option(
-        name: .customLong("ssh-key"),
-        help: "A file of public keys of ssh that may log in by covey ssh and NAME.vm, beside your own. Repeatable.",
-        completion: .file())
-    var sshKey: [String] = []
-
-    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
-    var label: [KeyValue] = []
-
-    @Option(help: "What happens after a crash: never, on-failure, on-failure:N or always.")
-    var restart: RestartPolicy?
-
-    @Option(help: "The VMM: qemu, firecracker or cloud-hypervisor.")
-    var driver: DriverName?
-
-    @Option(help: "The accelerator: auto, kvm or tcg.")
-    var accel: Accelerator?
-
-    @Option(
-        help: "When it counts as ready: image, agent, booted, or a probe: exec:COMMAND, tcp:PORT, http:PORT/PATH.")
-    var ready: ReadyArgument?
-
-    @Option(help: "What it is for, for people.")
-    var description: String?
-
-    @Flag(help: "Keep it from being deleted until that is taken back (vm protect --off).")
-    var protect = false
-    @OptionGroup var health: HealthOptions
-    @OptionGroup var life: MachineLifeOptions
-    @OptionGroup var runtime: MachineRuntimeOptions
-
-    @Flag(name: .customLong("no-start"), help: "Make it without starting it.")
-    var noStart = false
-
-    @Option(help: "What to wait for: created, running or ready.")
-    var wait: CreateGoal?
-
-    @Option(help: "Maximum time to wait, such as 90s.")
-    var timeout: DurationArgument?
-
-    /// The files that the options name, read. Errors: ``ErrorCode/notFound``; ``ErrorCode/exhausted`` for large ones.
-    ///
-    /// - Parameter other: The name of one of several machines; nil is ``name``.
+    /// Reads the first-boot files. `other` is the VM's name if several are created.
     func files(of other: String? = nil) async throws -> [MachineFile] {
-        let (named, seed) = (file, userData.map { CloudSeed(userData: $0, name: other ?? name) })
-        guard !named.isEmpty || seed != nil else { return [] }
-        let files = try await BlockingPool("covey-files").run { () throws -> [MachineFile] in
-            try named.map { try $0.read() } + (seed?.files() ?? [])
-        }
-        try MachineFile.check(files)
-        return files
+        try await HostFile.load(storage.file, userData: storage.userData, name: other ?? name)
     }
 
-    /// The request that the options mean, but for ``files()``.
+    /// The create request, without ``files(of:)``.
     func request(image: String, program: Program?, removeWhenStopped: Bool = false) throws -> MachineRequest {
         var request = MachineRequest(image: image)
-        request.name = name
-        request.kernel = kernel
-        request.cpus = cpus
-        request.memory = memory
-        request.disk = disk
-        request.volumes = volume
-        request.scratch = scratch
-        request.shares = try share.map { try SharePlace(named: $0).folder }
-        try networks.apply(to: &request)
-        request.sshKeys = try sshKey.flatMap { try PublicKeys.read($0) }
-        request.environment = try environment.variables()
-        request.labels = label.map
-        request.restart = restart
-        request.driver = driver
-        request.accel = accel
-        request.ready = ready?.check
-        request.readyProbe = ready?.probe
-        try health.apply(to: &request)
-        try life.apply(to: &request)
-        try runtime.apply(to: &request)
-        request.noStart = noStart
-        request.description = description
-        request.protected = protect
         request.program = program
         request.removeWhenStopped = removeWhenStopped
+        request.name = name
+        request.labels = label.map
+        request.description = description
+        request.protected = protect
+        request.noStart = noStart
+        resources.apply(to: &request)
+        try storage.apply(to: &request)
+        try networks.apply(to: &request)
+        request.environment = try environment.variables()
+        try runtime.apply(to: &request)
+        try lifecycle.apply(to: &request)
+        try request.setHealth(health.change())
         return request
+    }
+
+    struct Resources: ParsableArguments, Sendable {
+        @Option(.cpus) var cpus: Int?
+        @Option(.memory, short: "m") var memory: ByteCount?
+        @Option(.kernel) var kernel: String?
+        @Option(.driver) var driver: DriverName?
+        @Option(.accel) var accel: Accelerator?
+
+        func apply(to request: inout MachineRequest) {
+            request.cpus = cpus
+            request.memory = memory
+            request.kernel = kernel
+            request.driver = driver
+            request.accel = accel
+        }
+    }
+
+    struct Storage: ParsableArguments, Sendable {
+        @Option(.disk) var disk: ByteCount?
+        @Option(.diskLimit) var diskLimit: DiskLimitArgument?
+        @Option(.volumes) var volume: [VolumeMount] = []
+        @Option(.shares) var share: [SharedFolder] = []
+        @Option(.scratch) var scratch: ScratchDisk?
+        @Option(.tmpfs) var tmpfs: [String] = []
+        @Option(.shmSize) var shmSize: ByteCount?
+        @Option(.files) var file: [HostFile] = []
+        @Option(.userData, completion: .file()) var userData: String?
+
+        func apply(to request: inout MachineRequest) throws {
+            request.disk = disk
+            request.diskLimit = diskLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
+            request.volumes = volume
+            request.shares = try share.map { try SharePlace(named: $0).folder }
+            request.scratch = scratch
+            request.runtimeOptions.tmpfs = try tmpfs.map { try TmpfsMount(text: $0) }
+            if let shmSize { request.runtimeOptions.tmpfs.append(TmpfsMount(sharedMemory: shmSize)) }
+        }
+    }
+
+    struct Networking: ParsableArguments, Sendable {
+        @Option(.networks, note: "Replaces the default network; none disables networking.")
+        var network: [NetworkArgument] = []
+        @Option(.ports, short: "p") var publish: [PublishArgument] = []
+        @Option(.egress) var egress: EgressPolicy?
+        @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
+        @Option(.hostname) var hostname: String?
+        @Option(.sshKeys, completion: .file()) var sshKey: [String] = []
+
+        func validate() throws { _ = try network.networks() }
+
+        func apply(to request: inout MachineRequest) throws {
+            request.networks = try network.networks()
+            request.ports = publish.flatMap(\.ports)
+            request.egress = egress
+            request.networkLimit = networkLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
+            request.runtimeOptions.hostname = hostname
+            request.sshKeys = try sshKey.flatMap { try PublicKeys.read($0) }
+        }
+    }
+
+    struct Runtime: ParsableArguments, Sendable {
+        @Option(.user, short: "u") var user: String?
+        @Option(.workdir, short: "w") var workdir: String?
+        @Option(.ulimits) var ulimit: [String] = []
+        @Option(.sysctls, note: "Use NAME=VALUE.") var sysctl: [KeyValue] = []
+        @Flag(name: .customLong("init"), inversion: .prefixedNo, help: "Run the command under an init, or as PID 1.")
+        var usesInit = true
+
+        func apply(to request: inout MachineRequest) throws {
+            request.runtimeOptions.user = user
+            request.runtimeOptions.workingDirectory = workdir
+            request.runtimeOptions.ulimits = try ulimit.map { try ResourceLimit(text: $0) }
+            if !sysctl.isEmpty { request.runtimeOptions.sysctls = sysctl.map }
+            request.runtimeOptions.noInit = !usesInit
+        }
+    }
+
+    struct Lifecycle: ParsableArguments, Sendable {
+        @Option(.restart) var restart: RestartPolicy?
+        @Option(.ready) var ready: ReadyArgument?
+        @Option(.stopSignal) var stopSignal: String?
+        @Option(.stopTimeout) var stopTimeout: DurationArgument?
+        @Option(.ttl) var ttl: TimeOrNone?
+        @Option(.idleStop) var idleStop: TimeOrNone?
+        @Flag(.startAtBoot) var startAtBoot = false
+        @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
+
+        func apply(to request: inout MachineRequest) throws {
+            request.restart = restart
+            (request.ready, request.readyProbe) = (ready?.check, ready?.probe)
+            request.runtimeOptions.stopSignal = stopSignal
+            request.stopTimeout = stopTimeout?.duration
+            request.ttl = ttl?.duration
+            request.idleStop = idleStop?.duration
+            request.startAtBoot = startAtBoot
+            request.onHostShutdown = try onHostShutdown?.action
+        }
+    }
+}
+
+/// The health check options, for both creating and updating a VM.
+struct HealthOptions: ParsableArguments, Sendable {
+    @Option(.health) var health: HealthArgument?
+    @Option(.healthPeriod) var period: DurationArgument?
+    @Option(.healthTimeout) var timeout: DurationArgument?
+    @Option(.healthStartPeriod) var startPeriod: DurationArgument?
+    @Option(.healthFailures) var failures: Int?
+    @Option(.healthSuccesses) var successes: Int?
+    @Option(.healthAction) var then: HealthAction?
+
+    /// Nil if no option is given.
+    func change() -> HealthChange? {
+        var change = HealthChange()
+        if let health { change.setProbe(health.action) }
+        change.period = period?.duration
+        change.timeout = timeout?.duration
+        change.startPeriod = startPeriod?.duration
+        change.failures = failures
+        change.successes = successes
+        change.then = then
+        return change.isEmpty ? nil : change
+    }
+}
+
+/// The VM options of `vm set`.
+struct MachineChangeOptions: ParsableArguments, Sendable {
+    @Option(.cpus) var cpus: Int?
+    @Option(.memory, short: "m") var memory: ByteCount?
+    @Option(.disk) var disk: ByteCount?
+    @Option(.diskLimit) var diskLimit: DiskLimitArgument?
+    @Option(.volumes) var volume: [VolumeMount] = []
+    @Option(help: "Detach a volume; fails if it is in use. Repeatable.") var noVolume: [String] = []
+    @Option(.networks, note: "Replaces the VM's networks; none removes all.") var network: [NetworkArgument] = []
+    @Option(.ports, short: "p") var publish: [PublishArgument] = []
+    @Option(help: "Unpublish a port or range: [BIND:]HOST[/udp]. Repeatable.") var unpublish: [UnpublishArgument] = []
+    @Option(.egress, note: "Use network to inherit the policy of its networks.") var egress: EgressChoice?
+    @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
+    @Option(.env, short: "e", note: "Use KEY=VALUE, or KEY- to remove one.") var env: [KeyChange] = []
+    @Option(.labels, short: "l", note: "Use KEY=VALUE, or KEY- to remove one.") var label: [KeyChange] = []
+    @Option(.description, note: "An empty value removes it.") var description: String?
+    @Option(.restart) var restart: RestartPolicy?
+    @Option(.stopTimeout) var stopTimeout: DurationArgument?
+    @Option(help: "Delete the VM this long from now, such as 2h, or none.") var ttl: TimeOrNone?
+    @Option(.idleStop) var idleStop: TimeOrNone?
+    @Flag(.startAtBoot) var startAtBoot: Bool?
+    @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
+    @OptionGroup var health: HealthOptions
+
+    /// The update request.
+    func change() throws -> MachineChange {
+        var change = MachineChange()
+        change.egress = egress
+        change.publish = publish.flatMap(\.ports)
+        change.unpublish = unpublish.flatMap(\.ports)
+        change.networkLimit = networkLimit?.limit
+        change.diskLimit = diskLimit?.limit
+        change.networks = try network.networks()
+        change.cpus = cpus
+        change.memory = memory
+        change.disk = disk
+        change.attach = volume
+        change.detach = noVolume
+        change.restart = restart
+        (change.labels, change.removedLabels) = try label.changes("--label")
+        change.description = description
+        (change.environment, change.removedEnvironment) = try env.changes("--env")
+        change.stopTimeout = stopTimeout?.duration
+        change.life.health = health.change()
+        if let ttl { change.life.expiry = ttl.duration.map { .after($0) } ?? .never }
+        if let idleStop { change.life.idleStop = idleStop.duration.map { .after($0) } ?? .never }
+        change.life.startAtBoot = startAtBoot
+        change.life.onHostShutdown = try onHostShutdown?.action
+        return change
     }
 }

@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import CoveyAPI
 internal import CoveyModel
 
 extension AddressBlock: ExpressibleByArgument {
@@ -87,40 +86,5 @@ struct DiskLimitArgument: ExpressibleByArgument, Sendable {
             return nil
         }
         self.limit = limit
-    }
-}
-
-/// What `run` and `vm create` say of a machine's networks.
-struct MachineNetworkOptions: ParsableArguments, Sendable {
-    @Option(help: "A network, as NET[:ip=ADDRESS,ip6=ADDRESS,mac=MAC], or none; default where it is left out.")
-    var network: [NetworkArgument] = []
-
-    @Option(
-        name: [.customShort("p"), .long],
-        help: "A port of the host that leads to it, as [BIND:]HOST:GUEST[/udp], or ranges; loopback without BIND.")
-    var publish: [PublishArgument] = []
-
-    @Option(help: "What it reaches outside: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp]).")
-    var egress: EgressPolicy?
-
-    @Option(
-        name: .customLong("network-limit"),
-        help: "What each interface sends and receives in a second, as 10M[,burst=1M][,packets=N].")
-    var networkLimit: NetworkLimitArgument?
-
-    @Option(
-        name: .customLong("disk-limit"),
-        help: "What each disk reads and writes in a second, as 50M[,burst=1M][,iops=N].")
-    var diskLimit: DiskLimitArgument?
-
-    func validate() throws { _ = try network.networks() }
-
-    /// Puts them into a request.
-    func apply(to request: inout MachineRequest) throws {
-        request.networks = try network.networks()
-        request.ports = publish.flatMap(\.ports)
-        request.egress = egress
-        request.networkLimit = networkLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
-        request.diskLimit = diskLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
     }
 }

@@ -1,13 +1,13 @@
-/// What a field says, in the one way in which it is written: two that mean the same are equal.
+/// The value of a stack key in canonical form, so that equivalent values compare equal.
 package enum StackValue: Hashable, Sendable {
-    /// A size, an image, a rule: whatever is one text.
+    /// A single string, such as a size or an image name.
     case text(String)
     case number(Int64)
     case flag(Bool)
     case list([String])
     case map([String: String])
 
-    /// For people, in one line.
+    /// The value on one line, for display.
     package var shown: String {
         switch self {
         case .text(let text): text

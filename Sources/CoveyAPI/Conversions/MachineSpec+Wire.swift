@@ -1,0 +1,328 @@
+package import CoveyModel
+internal import SwiftProtobuf
+
+// The three messages that carry VM options: the spec, the create request and the update request.
+
+extension Covey_V1_MachineSpec {
+    /// The message of a spec.
+    package init(_ model: MachineSpec) {
+        self.init()
+        wanted = model.wanted.wire
+        image = model.image
+        if let id = model.imageID { imageID = id.description }
+        if let kernel = model.kernel { self.kernel = kernel }
+        if let id = model.kernelID { kernelID = id.description }
+        cpus = Int64(model.cpus)
+        memoryBytes = model.memory.bytes
+        if let disk = model.disk { diskBytes = disk.bytes }
+        volumes = model.volumes.map { Covey_V1_VolumeMount($0) }
+        if let scratch = model.scratch { self.scratch = Covey_V1_ScratchDisk(scratch) }
+        shares = model.shares.map { Covey_V1_SharedFolder($0) }
+        networks = model.networks.map { Covey_V1_NetworkAttachment($0) }
+        ports = model.ports.map(\.description)
+        if let egress = model.egress { self.egress = egress.description }
+        if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
+        if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
+        driver = model.driver.wire
+        accel = model.accel.wire
+        restart = Covey_V1_RestartPolicy(model.restart)
+        if let program = model.program { self.program = Covey_V1_Program(program) }
+        environment = model.environment
+        // What they hold may be secret: only the machine is told.
+        files = model.files.map { Covey_V1_MachineFile($0.withheld) }
+        sshKeys = model.sshKeys
+        if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
+        removeWhenStopped = model.removeWhenStopped
+        ready = model.ready.wire
+        if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
+        stopTimeoutMilliseconds = model.stopTimeoutMilliseconds
+        restartRequest = model.restartRequest
+        forceStop = model.forceStop
+        startRequest = model.startRequest
+        deleting = model.deleting
+        if let description = model.description { description_p = description }
+        protected = model.protected
+        if let source = model.source { self.source = Covey_V1_MachineSource(source) }
+        if let origin = model.origin { self.origin = Covey_V1_MachineOrigin(origin) }
+        if let fork = model.fork { self.fork = Covey_V1_MachineFork(fork) }
+        if let schedule = model.snapshots { snapshots = Covey_V1_SnapshotSchedule(schedule) }
+        if let pool = model.pool { self.pool = pool.description }
+        if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
+        if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
+        if let idle = model.idleStopMilliseconds { idleStopMilliseconds = idle }
+        startAtBoot = model.startAtBoot
+        suspends = model.suspends
+        startsCold = model.startsCold
+        onHostShutdown = model.onHostShutdown.wire
+        if let hold = model.hold {
+            self.hold.boot = hold.boot
+            self.hold.graceMilliseconds = hold.graceMilliseconds
+        }
+    }
+}
+
+extension MachineSpec {
+    /// The value of a message.
+    package init(_ message: Covey_V1_MachineSpec) throws(CoveyError) {
+        self.init(
+            image: message.image, wanted: try WantedState(wire: message.wanted, "spec.wanted"),
+            cpus: try Int(wire: message.cpus, "spec.cpus"), memory: ByteCount(message.memoryBytes),
+            disk: message.hasDiskBytes ? ByteCount(message.diskBytes) : nil,
+            kernel: message.hasKernel ? message.kernel : nil,
+            driver: try DriverName.optional(message.driver, "spec.driver"),
+            accel: try Accelerator(wire: message.accel, "spec.accel"), restart: try RestartPolicy(message.restart),
+            program: message.hasProgram ? Program(message.program) : nil, environment: message.environment,
+            removeWhenStopped: message.removeWhenStopped, ready: try ReadyCheck(wire: message.ready, "spec.ready"))
+        if message.hasImageID { imageID = try ImageID(wire: message.imageID, "spec.image_id") }
+        if message.hasKernelID { kernelID = try KernelID(wire: message.kernelID, "spec.kernel_id") }
+        volumes = try message.volumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
+        if message.hasScratch { scratch = ScratchDisk(message.scratch) }
+        shares = message.shares.map { SharedFolder($0) }
+        networks = try message.networks.converted { item throws(CoveyError) in try NetworkAttachment(item) }
+        ports = try message.ports.ports("spec.ports")
+        if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "spec.egress") }
+        if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
+        if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
+        if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "spec.ready_probe") }
+        files = try message.files.converted { file throws(CoveyError) in try MachineFile(file) }
+        sshKeys = message.sshKeys
+        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
+        restartRequest = message.restartRequest
+        forceStop = message.forceStop
+        startRequest = message.startRequest
+        deleting = message.deleting
+        if message.hasDescription_p { description = message.description_p }
+        protected = message.protected
+        if message.hasSource { source = try MachineSource(message.source) }
+        if message.hasOrigin { origin = try MachineOrigin(message.origin) }
+        if message.hasFork { fork = try ForkRequest(message.fork) }
+        if message.hasSnapshots { snapshots = try SnapshotSchedule(message.snapshots) }
+        if message.hasPool { pool = try PoolID(wire: message.pool, "spec.pool") }
+        if message.hasHealth { health = try HealthCheck(message.health, "spec.health") }
+        if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
+        if message.hasIdleStopMilliseconds { idleStopMilliseconds = message.idleStopMilliseconds }
+        startAtBoot = message.startAtBoot
+        suspends = message.suspends
+        startsCold = message.startsCold
+        onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "spec.on_host_shutdown")
+        if message.hasHold {
+            hold = HostHold(boot: message.hold.boot, grace: .milliseconds(message.hold.graceMilliseconds))
+        }
+    }
+}
+
+extension Covey_V1_CreateVirtualMachineRequest {
+    /// The message of a request.
+    package init(_ model: MachineRequest, tenant: String, requestID: String) {
+        self.init()
+        self.tenant = tenant
+        self.requestID = requestID
+        if let name = model.name { self.name = name }
+        labels = model.labels
+        image = model.image
+        if let kernel = model.kernel { self.kernel = kernel }
+        if let cpus = model.cpus { self.cpus = Int64(cpus) }
+        if let memory = model.memory { memoryBytes = memory.bytes }
+        if let disk = model.disk { diskBytes = disk.bytes }
+        volumes = model.volumes.map { Covey_V1_VolumeMount($0) }
+        if let scratch = model.scratch { self.scratch = Covey_V1_ScratchDisk(scratch) }
+        shares = model.shares.map { Covey_V1_SharedFolder($0) }
+        networks = (model.networks ?? []).map { Covey_V1_NetworkAttachment($0) }
+        noNetwork = model.networks == []
+        ports = model.ports.map(\.description)
+        if let egress = model.egress { self.egress = egress.description }
+        if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
+        if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
+        driver = model.driver.wire
+        accel = model.accel.wire
+        if let restart = model.restart { self.restart = Covey_V1_RestartPolicy(restart) }
+        if let program = model.program { self.program = Covey_V1_Program(program) }
+        environment = model.environment
+        files = model.files.map { Covey_V1_MachineFile($0) }
+        sshKeys = model.sshKeys
+        if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
+        if let change = model.imageHealth { imageHealth = Covey_V1_HealthChange(change) }
+        removeWhenStopped = model.removeWhenStopped
+        ready = model.ready.wire
+        if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
+        if let limit = model.stopTimeout {
+            stopTimeout = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds)
+        }
+        noStart = model.noStart
+        if let description = model.description { description_p = description }
+        protected = model.protected
+        if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
+        if let ttl = model.ttl { self.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
+        if let idle = model.idleStop { idleStop = Google_Protobuf_Duration(milliseconds: idle.wholeMilliseconds) }
+        startAtBoot = model.startAtBoot
+        onHostShutdown = model.onHostShutdown.wire
+    }
+}
+
+extension MachineRequest {
+    /// The value of a message.
+    package init(_ message: Covey_V1_CreateVirtualMachineRequest) throws(CoveyError) {
+        self.init(image: message.image)
+        if message.hasName { name = message.name }
+        labels = message.labels
+        if message.hasKernel { kernel = message.kernel }
+        if message.hasCpus { cpus = try Int(wire: message.cpus, "cpus") }
+        if message.hasMemoryBytes { memory = ByteCount(message.memoryBytes) }
+        if message.hasDiskBytes { disk = ByteCount(message.diskBytes) }
+        volumes = try message.volumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
+        if message.hasScratch { scratch = ScratchDisk(message.scratch) }
+        shares = message.shares.map { SharedFolder($0) }
+        let networks = try message.networks.converted { item throws(CoveyError) in try NetworkAttachment(item) }
+        guard networks.isEmpty || !message.noNetwork else {
+            throw CoveyError(.invalid, "no_network cannot be combined with networks", remedy: "omit one of them")
+        }
+        self.networks = networks.isEmpty && !message.noNetwork ? nil : networks
+        ports = try message.ports.ports("ports")
+        if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
+        if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
+        if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
+        driver = try DriverName.optional(message.driver, "driver")
+        accel = try Accelerator.optional(message.accel, "accel")
+        if message.hasRestart { restart = try RestartPolicy(message.restart) }
+        if message.hasProgram { program = Program(message.program) }
+        environment = message.environment
+        files = try message.files.converted { file throws(CoveyError) in
+            let file = try MachineFile(file)
+            guard file.content != nil else { throw CoveyError(.invalid, "files: \(file.path) has no content") }
+            return file
+        }
+        sshKeys = message.sshKeys
+        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasImageHealth { imageHealth = try HealthChange(message.imageHealth) }
+        removeWhenStopped = message.removeWhenStopped
+        ready = try ReadyCheck.optional(message.ready, "ready")
+        if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "ready_probe") }
+        if message.hasStopTimeout {
+            stopTimeout = .milliseconds(try message.stopTimeout.milliseconds("stop_timeout"))
+        }
+        noStart = message.noStart
+        if message.hasDescription_p { description = message.description_p }
+        protected = message.protected
+        if message.hasHealth { health = try HealthCheck(message.health, "health") }
+        if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
+        if message.hasIdleStop { idleStop = .milliseconds(try message.idleStop.milliseconds("idle_stop")) }
+        startAtBoot = message.startAtBoot
+        onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
+    }
+}
+
+extension Covey_V1_UpdateVirtualMachineRequest {
+    /// The message of a change.
+    ///
+    /// - Parameter revision: The spec's revision that it is made for; nil takes any.
+    package init(
+        _ model: MachineChange, of name: String, tenant: String, requestID: String, dryRun: Bool,
+        revision: Int64? = nil
+    ) {
+        self.init()
+        self.tenant = tenant
+        self.requestID = requestID
+        self.name = name
+        self.dryRun = dryRun
+        if let revision { expectedRevision = revision }
+        switch model.egress {
+        case nil: break
+        case .inherited: egress = ""
+        case .policy(let policy): egress = policy.description
+        }
+        publish = model.publish.map(\.description)
+        unpublish = model.unpublish.map(\.description)
+        if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
+        if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
+        if let networks = model.networks {
+            self.networks = .with { list in list.items = networks.map { Covey_V1_NetworkAttachment($0) } }
+        }
+        if let cpus = model.cpus { self.cpus = Int64(cpus) }
+        if let memory = model.memory { memoryBytes = memory.bytes }
+        if let disk = model.disk { diskBytes = disk.bytes }
+        attach = model.attach.map { Covey_V1_VolumeMount($0) }
+        detach = model.detach
+        if let restart = model.restart { self.restart = Covey_V1_RestartPolicy(restart) }
+        labels = model.labels
+        removedLabels = model.removedLabels
+        if let description = model.description { description_p = description }
+        environment = model.environment
+        removedEnvironment = model.removedEnvironment
+        if let limit = model.stopTimeout {
+            stopTimeout = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds)
+        }
+        if let protected = model.protected { self.protected = protected }
+        if let health = model.life.health { self.health = Covey_V1_HealthChange(health) }
+        switch model.life.expiry {
+        // An instant is the server's own, and never sent.
+        case nil, .at: break
+        case .never: ttl = Google_Protobuf_Duration(milliseconds: 0)
+        case .after(let time): ttl = Google_Protobuf_Duration(milliseconds: time.wholeMilliseconds)
+        }
+        switch model.life.idleStop {
+        case nil: break
+        case .never: idleStop = Google_Protobuf_Duration(milliseconds: 0)
+        case .after(let time): idleStop = Google_Protobuf_Duration(milliseconds: time.wholeMilliseconds)
+        }
+        if let startAtBoot = model.life.startAtBoot { self.startAtBoot = startAtBoot }
+        onHostShutdown = model.life.onHostShutdown.wire
+    }
+}
+
+extension MachineChange {
+    /// The value of a message.
+    package init(_ message: Covey_V1_UpdateVirtualMachineRequest) throws(CoveyError) {
+        self.init()
+        if message.hasEgress {
+            egress = message.egress.isEmpty ? .inherited : .policy(try EgressPolicy(wire: message.egress, "egress"))
+        }
+        publish = try message.publish.ports("publish")
+        for text in message.unpublish {
+            guard let list = HostPort.list(text) else {
+                throw CoveyError(.invalid, "unpublish \"\(text)\" is not a valid port")
+            }
+            unpublish += list
+        }
+        if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
+        if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
+        if message.hasNetworks {
+            networks = try message.networks.items.converted { item throws(CoveyError) in try NetworkAttachment(item) }
+        }
+        if message.hasCpus { cpus = try Int(wire: message.cpus, "cpus") }
+        if message.hasMemoryBytes { memory = ByteCount(message.memoryBytes) }
+        if message.hasDiskBytes { disk = ByteCount(message.diskBytes) }
+        attach = try message.attach.converted { mount throws(CoveyError) in try VolumeMount(mount) }
+        detach = message.detach
+        if message.hasRestart { restart = try RestartPolicy(message.restart) }
+        labels = message.labels
+        removedLabels = message.removedLabels
+        if message.hasDescription_p { description = message.description_p }
+        environment = message.environment
+        removedEnvironment = message.removedEnvironment
+        if message.hasStopTimeout {
+            stopTimeout = .milliseconds(try message.stopTimeout.milliseconds("stop_timeout"))
+        }
+        if message.hasProtected { protected = message.protected }
+        life = try MachineLifeChange(message)
+    }
+}
+
+extension MachineLifeChange {
+    /// The value of a message. Errors: ``ErrorCode/invalid``.
+    init(_ message: Covey_V1_UpdateVirtualMachineRequest) throws(CoveyError) {
+        self.init()
+        if message.hasHealth { health = try HealthChange(message.health) }
+        if message.hasTtl {
+            let ttl = try message.ttl.milliseconds("ttl")
+            expiry = ttl == 0 ? .never : .after(.milliseconds(ttl))
+        }
+        if message.hasIdleStop {
+            let idle = try message.idleStop.milliseconds("idle_stop")
+            idleStop = idle == 0 ? .never : .after(.milliseconds(idle))
+        }
+        if message.hasStartAtBoot { startAtBoot = message.startAtBoot }
+        onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
+        try check()
+    }
+}

@@ -1,0 +1,44 @@
+extension MachineField {
+    /// Interfaces, ports and access.
+    static let networking: [MachineField] = [networks, ports, egress, networkLimit, hostname, sshKeys]
+
+    package static let networks = MachineField(
+        "networks", flag: "network", Codecs.networks, example: "front:ip=10.90.0.7",
+        about: "Connect to a network: NET[:ip=ADDRESS,ip6=ADDRESS,mac=MAC].",
+        diff: .elsewhere,
+        read: { $0.spec.networks }, create: { $0.networks = $1 }, update: { $0.networks = $1.new })
+
+    package static let ports = MachineField(
+        "ports", flag: "publish", Codecs.ports, example: "8080:80",
+        about: "Publish a port or range: [BIND:]HOST:GUEST[/udp]. BIND defaults to loopback.",
+        diff: .text("ports") { $0.ports.isEmpty ? nil : $0.ports.map(\.description).joined(separator: ",") },
+        read: { $0.spec.ports },
+        create: { $0.ports = $1 },
+        update: { ($0.publish, $0.unpublish) = ($1.added, $1.removed.map { HostPort($0) }) })
+
+    package static let egress = MachineField(
+        "egress", flag: "egress", Codecs.egress, example: "closed",
+        about: "Egress policy: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp]).",
+        standard: .text("network"), diff: .text("egress") { $0.egress?.description },
+        read: { $0.spec.egress.map { EgressChoice.policy($0) } ?? .inherited },
+        create: { if case .policy(let policy) = $1 { $0.egress = policy } },
+        update: { $0.egress = $1.new })
+
+    package static let networkLimit = MachineField(
+        "networkLimit", flag: "network-limit", Codecs.limit("packets").orNone, example: "10M,burst=1M",
+        about: "Rate limit per interface, direction and second: SIZE[,burst=SIZE][,packets=N], or none.",
+        standard: .text("none"),
+        read: { $0.spec.networkLimit },
+        create: { $0.networkLimit = $1 },
+        update: { $0.networkLimit = $1.new ?? TrafficLimit() })
+
+    package static let hostname = MachineField(
+        "hostname", flag: "hostname", Codecs.string, example: "db",
+        about: "The guest's host name (default: the VM's name).",
+        read: { $0.spec.runtime?.hostname }, create: { $0.runtimeOptions.hostname = $1 })
+
+    package static let sshKeys = MachineField(
+        "sshKeys", flag: "ssh-key", Codecs.string.unordered, example: "team.pub",
+        about: "File of additional SSH public keys that may log in.",
+        read: { $0.spec.sshKeys }, create: { $0.sshKeys = $1 })
+}

@@ -1,0 +1,39 @@
+extension MachineField {
+    /// The image and the virtual hardware.
+    static let resources: [MachineField] = [image, kernel, cpus, memory, driver, accel]
+
+    package static let image = MachineField(
+        "image", flag: nil, Codecs.string, example: "debian",
+        about: "The image.",
+        isRequired: true,
+        read: { $0.spec.image }, create: { $0.image = $1 })
+
+    package static let kernel = MachineField(
+        "kernel", flag: "kernel", Codecs.string, example: "6.1.0-42-cloud-amd64",
+        about: "Kernel to boot instead of the default one.",
+        isExported: false,
+        read: { $0.spec.kernel }, create: { $0.kernel = $1 })
+
+    package static let cpus = MachineField(
+        "cpus", flag: "cpus", Codecs.number(1...1024), example: "2",
+        about: "Number of virtual CPUs.",
+        diff: .elsewhere,
+        read: { $0.spec.cpus }, create: { $0.cpus = $1 }, update: { $0.cpus = $1.new })
+
+    package static let memory = MachineField(
+        "memory", flag: "memory", Codecs.size, example: "512M",
+        about: "Memory size, such as 512M.",
+        diff: .elsewhere,
+        read: { $0.spec.memory }, create: { $0.memory = $1 }, update: { $0.memory = $1.new })
+
+    package static let driver = MachineField(
+        "driver", flag: "driver", Codecs.choice(DriverName.self), example: "qemu",
+        about: "The VMM that runs the VM.",
+        read: { $0.spec.driver }, create: { $0.driver = $1 })
+
+    package static let accel = MachineField(
+        "accel", flag: "accel", Codecs.choice(Accelerator.self), example: "tcg",
+        about: "The accelerator.",
+        standard: .text("auto"),
+        read: { $0.spec.accel }, create: { $0.accel = $1 })
+}

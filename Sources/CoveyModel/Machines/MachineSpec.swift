@@ -1,0 +1,268 @@
+/// The desired state of a VM. Property names are stored and printed keys.
+package struct MachineSpec: Hashable, Codable, Sendable {
+    /// The desired state.
+    package var wanted: WantedState
+    /// The image name as the user wrote it.
+    package var image: String
+    /// The image that the name resolved to at creation.
+    package var imageID: ImageID?
+    /// The kernel name; nil is the default kernel at creation.
+    package var kernel: String?
+    /// The kernel that was chosen.
+    package var kernelID: KernelID?
+    /// Virtual CPUs.
+    package var cpus: Int
+    /// Memory.
+    package var memory: ByteCount
+    /// Size of the root disk; nil is the default.
+    package var disk: ByteCount?
+    /// Attached volumes, in device order.
+    @EmptyWhenAbsent package var volumes: [VolumeMount]
+    /// A temporary disk that is deleted with the VM.
+    package var scratch: ScratchDisk?
+    /// Shared host directories. The daemon sets their tags and credentials.
+    @EmptyWhenAbsent package var shares: [SharedFolder]
+    /// Interfaces, in device order; empty is no network.
+    @EmptyWhenAbsent package var networks: [NetworkAttachment]
+    /// Host ports published on the first interface.
+    @EmptyWhenAbsent package var ports: [PublishedPort]
+    /// The egress policy; nil inherits that of its networks.
+    package var egress: EgressPolicy?
+    /// Rate limit per interface and direction; nil is unlimited.
+    package var networkLimit: TrafficLimit?
+    /// Rate limit per disk; nil is unlimited.
+    package var diskLimit: TrafficLimit?
+    /// The VMM; nil is the node's default.
+    package var driver: DriverName?
+    /// The accelerator.
+    package var accel: Accelerator
+    /// The restart policy.
+    package var restart: RestartPolicy
+    /// The main process; the VM stops when it exits. Nil runs the image's init, or else its entrypoint.
+    package var program: Program?
+    /// Environment of every process that the agent starts.
+    package var environment: [String: String]
+    /// Files written before the main process first starts.
+    @EmptyWhenAbsent package var files: [MachineFile]
+    /// Whether the daemon deletes it when it has stopped.
+    package var removeWhenStopped: Bool
+    /// When it counts as ready.
+    package var ready: ReadyCheck
+    /// The probe, where ``ready`` is ``ReadyCheck/probe``.
+    package var readyProbe: Probe?
+    /// How long a stop may take before it is forced, in milliseconds.
+    package var stopTimeoutMilliseconds: Int64
+    /// Whether a stop skips the graceful shutdown.
+    package var forceStop: Bool
+    /// Whether a stop saves the memory for the next start.
+    @FalseWhenAbsent package var suspends: Bool
+    /// Whether the next start discards saved memory and boots.
+    @FalseWhenAbsent package var startsCold: Bool
+    /// Incremented by each `start`.
+    package var startRequest: Int64
+    /// Incremented by each `restart`.
+    package var restartRequest: Int64
+    /// Whether the VM is being deleted.
+    package var deleting: Bool
+    /// A free-form description.
+    package var description: String?
+    /// Whether deletion is refused.
+    @FalseWhenAbsent package var protected: Bool
+    /// The VM that it was cloned from.
+    package var source: MachineSource?
+    /// The health check.
+    package var health: HealthCheck?
+    /// When the daemon deletes it; nil is never.
+    package var expiresAt: Timestamp?
+    /// Idle time after which the daemon stops it; nil is never.
+    package var idleStopMilliseconds: Int64?
+    /// Whether it starts at every host boot.
+    @FalseWhenAbsent package var startAtBoot: Bool
+    /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
+    package var onHostShutdown: HostShutdownAction?
+    /// Set while its host shuts down.
+    package var hold: HostHold?
+    /// Additional authorized SSH public keys, one line each.
+    @EmptyWhenAbsent package var sshKeys: [String]
+    /// The most recent fork request.
+    package var fork: ForkRequest?
+    /// The VM or snapshot that it was forked or restored from.
+    package var origin: MachineOrigin?
+    /// The pool in which it is idle.
+    package var pool: PoolID?
+    /// The snapshot schedule.
+    package var snapshots: SnapshotSchedule?
+    /// How its processes are run; nil is as the image says.
+    package var runtime: RuntimeOptions?
+
+    /// Creates a spec with the defaults of `covey vm create`.
+    package init(
+        image: String, wanted: WantedState = .running, cpus: Int = 1, memory: ByteCount = .mebibytes(256),
+        disk: ByteCount? = nil, kernel: String? = nil, driver: DriverName? = nil, accel: Accelerator = .auto,
+        restart: RestartPolicy = .never, program: Program? = nil, environment: [String: String] = [:],
+        removeWhenStopped: Bool = false, ready: ReadyCheck = .image, stopTimeout: Duration = .seconds(10)
+    ) {
+        self.wanted = wanted
+        self.image = image
+        self.cpus = cpus
+        self.memory = memory
+        self.disk = disk
+        _volumes = EmptyWhenAbsent(wrappedValue: [])
+        _networks = EmptyWhenAbsent(wrappedValue: [])
+        _ports = EmptyWhenAbsent(wrappedValue: [])
+        _shares = EmptyWhenAbsent(wrappedValue: [])
+        _files = EmptyWhenAbsent(wrappedValue: [])
+        _sshKeys = EmptyWhenAbsent(wrappedValue: [])
+        self.kernel = kernel
+        self.driver = driver
+        self.accel = accel
+        self.restart = restart
+        self.program = program
+        self.environment = environment
+        self.removeWhenStopped = removeWhenStopped
+        self.ready = ready
+        stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds
+        forceStop = false
+        startRequest = wanted == .running ? 1 : 0
+        restartRequest = 0
+        deleting = false
+        _protected = FalseWhenAbsent(wrappedValue: false)
+        _startAtBoot = FalseWhenAbsent(wrappedValue: false)
+        _suspends = FalseWhenAbsent(wrappedValue: false)
+        _startsCold = FalseWhenAbsent(wrappedValue: false)
+    }
+
+    /// How long a stop may take before it is forced.
+    package var stopTimeout: Duration { .milliseconds(stopTimeoutMilliseconds) }
+
+    /// Idle time after which the daemon stops it; nil is never.
+    package var idleStop: Duration? { idleStopMilliseconds.map { .milliseconds($0) } }
+}
+
+/// The options of a new VM. The daemon chooses a default for each nil.
+package struct MachineRequest: Hashable, Sendable {
+    /// A DNS label; nil lets the daemon choose.
+    package var name: String?
+    /// Labels.
+    package var labels: [String: String] = [:]
+    /// The image name as the user wrote it.
+    package var image: String
+    /// The kernel name; nil is the default kernel at creation.
+    package var kernel: String?
+    /// Virtual CPUs.
+    package var cpus: Int?
+    /// Memory.
+    package var memory: ByteCount?
+    /// Size of the root disk; nil is the default.
+    package var disk: ByteCount?
+    /// Attached volumes, in device order.
+    package var volumes: [VolumeMount] = []
+    /// A temporary disk that is deleted with the VM.
+    package var scratch: ScratchDisk?
+    /// Shared host directories. The daemon sets their tags and credentials.
+    package var shares: [SharedFolder] = []
+    /// Interfaces, in device order. Nil is the tenant's default network if available; empty is none.
+    package var networks: [NetworkAttachment]?
+    /// Host ports published on the first interface.
+    package var ports: [PublishedPort] = []
+    /// The egress policy; nil inherits that of its networks.
+    package var egress: EgressPolicy?
+    /// Rate limit per interface and direction; nil is unlimited.
+    package var networkLimit: TrafficLimit?
+    /// Rate limit per disk; nil is unlimited.
+    package var diskLimit: TrafficLimit?
+    /// The VMM.
+    package var driver: DriverName?
+    /// The accelerator.
+    package var accel: Accelerator?
+    /// The restart policy.
+    package var restart: RestartPolicy?
+    /// The main process; the VM stops when it exits. Nil runs the image's init, or else its entrypoint.
+    package var program: Program?
+    /// Environment of every process that the agent starts.
+    package var environment: [String: String] = [:]
+    /// Files written before the main process first starts.
+    package var files: [MachineFile] = []
+    /// Additional authorized SSH public keys, one line each.
+    package var sshKeys: [String] = []
+    /// Whether the daemon deletes it when it has stopped.
+    package var removeWhenStopped = false
+    /// The readiness check; nil is ``ReadyCheck/image``.
+    package var ready: ReadyCheck?
+    /// The probe, where ``ready`` is ``ReadyCheck/probe``.
+    package var readyProbe: Probe?
+    /// How long a stop may take before it is forced.
+    package var stopTimeout: Duration?
+    /// Whether it is created stopped.
+    package var noStart = false
+    /// A free-form description.
+    package var description: String?
+    /// Whether deletion is refused.
+    package var protected = false
+    /// The health check.
+    package var health: HealthCheck?
+    /// Changes or removes the image's health check, which the VM gets if ``health`` is nil.
+    package var imageHealth: HealthChange?
+    /// How its processes are run; nil is as the image says.
+    package var runtime: RuntimeOptions?
+    /// Time from creation to deletion; nil is never.
+    package var ttl: Duration?
+    /// Idle time after which the daemon stops it; nil is never.
+    package var idleStop: Duration?
+    /// Whether it starts at every host boot.
+    package var startAtBoot = false
+    /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
+    package var onHostShutdown: HostShutdownAction?
+
+    /// A request for a VM from an image.
+    package init(image: String) { self.image = image }
+}
+
+extension MachineRequest {
+    /// ``runtime`` with defaults in place of nil.
+    package var runtimeOptions: RuntimeOptions {
+        get { runtime ?? RuntimeOptions() }
+        set { runtime = newValue.unlessDefault }
+    }
+
+    /// Applies health options: with a probe they define a check, and without one they modify the image's.
+    package mutating func setHealth(_ options: HealthChange?) throws(CoveyError) {
+        guard let options else { return }
+        if options.action != nil {
+            (health, imageHealth) = (try options.applied(to: nil), nil)
+        } else {
+            imageHealth = options.isRemoved ? .removal : options
+        }
+    }
+}
+
+extension MachineSpec {
+    /// The spec for a request, with the given defaults. Nothing is validated, and no name is resolved.
+    package init(_ request: MachineRequest, cpus: Int, memory: ByteCount, accel: Accelerator) {
+        self.init(
+            image: request.image, wanted: request.noStart ? .stopped : .running, cpus: request.cpus ?? cpus,
+            memory: request.memory ?? memory, disk: request.disk, kernel: request.kernel, driver: request.driver,
+            accel: request.accel ?? accel, restart: request.restart ?? .never, program: request.program,
+            environment: request.environment, removeWhenStopped: request.removeWhenStopped,
+            ready: request.ready ?? (request.readyProbe == nil ? .image : .probe))
+        readyProbe = request.readyProbe
+        volumes = request.volumes
+        scratch = request.scratch
+        shares = request.shares
+        ports = request.ports
+        egress = request.egress
+        networkLimit = request.networkLimit
+        diskLimit = request.diskLimit
+        files = request.files
+        sshKeys = request.sshKeys
+        protected = request.protected
+        health = request.health
+        startAtBoot = request.startAtBoot
+        onHostShutdown = request.onHostShutdown
+        networks = request.networks ?? []
+        description = request.description.flatMap { $0.isEmpty ? nil : $0 }
+        runtime = request.runtime?.unlessDefault
+        idleStopMilliseconds = request.idleStop?.wholeMilliseconds
+        if let limit = request.stopTimeout { stopTimeoutMilliseconds = limit.wholeMilliseconds }
+    }
+}

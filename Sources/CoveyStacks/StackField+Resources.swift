@@ -1,0 +1,41 @@
+internal import CoveyModel
+
+extension StackField {
+    static let ofNetworks = [
+        StackField("block", .text(), "10.90.0.0/24", isFixed: true, about: "IPv4 subnet (default: a free one).") {
+            AddressBlock($0).map { [$0.description] }
+        },
+        StackField(
+            "block6", .text(), "auto", isFixed: true, standard: .text("none"), about: "IPv6 subnet: a /64, or auto."
+        ) {
+            IPv6Choice($0).map { [$0.description] }
+        }.fitting { there, declared in declared == .text("auto") ? there != .text("none") : there == declared },
+        StackField("mtu", .number(1280...65_535), "1450", standard: .number(1450), about: "MTU in bytes."),
+        StackField("shared", .flag, "true", about: "Allow traffic to and from other shared networks."),
+        StackField("hostAccess", .flag, "true", about: "Allow VMs to reach services on the host."),
+        StackField(
+            "egress", .text(), "closed", standard: .text("open"),
+            about: "Egress policy: open, closed or a comma-separated list of rules."
+        ) {
+            EgressPolicy($0).map { [$0.description] }
+        },
+        fixedLabels,
+    ]
+
+    static let ofVolumes = [
+        StackField("size", .text(), "10G", isRequired: true, about: "Size of the volume. It can only grow.") {
+            ByteCount($0).map { [$0.description] }
+        },
+        StackField("raw", .flag, "true", isFixed: true, about: "Do not create a file system."), fixedLabels,
+    ]
+
+    static let ofImages = [
+        StackField("pull", .text(), "docker.io/library/nginx:1.27", about: "Registry reference to pull."),
+        StackField("build", .text(), "debian:bookworm", about: "Source to build: debian or debian:SUITE."),
+    ]
+
+    static let ofMachines = MachineField.all.map(\.key)
+
+    /// Networks and volumes keep the labels that they were created with.
+    private static let fixedLabels = StackField("labels", .map, "tier: web", isFixed: true, about: "Labels.")
+}
