@@ -72,21 +72,39 @@ struct RootCommand: AsyncParsableCommand {
         CommandConfiguration(
             commandName: "covey", abstract: "Run microVMs as easily as processes.",
             discussion: "Example: covey run debian cat /etc/os-release", version: CoveyVersion.current,
-            subcommands: [
-                RunCommand.self, PsCommand.self, ExecCommand.self, AttachCommand.self, LogsCommand.self,
-                VMStopCommand.self, VMStartCommand.self, VMRestartCommand.self, VMKillCommand.self,
-                VMRemoveCommand.self,
-                InspectCommand.self, VMStatsCommand.self, ImagesCommand.self, ImagePullCommand.self,
-                ConsoleCommand.self, TopCommand.self, ForkCommand.self,
-                SSHCommand.self, SSHConfigCommand.self, SSHProxyCommand.self, SSHKnownHostsCommand.self,
-                CopyCommand.self, PortForwardCommand.self, EventsCommand.self,
-                VMCommand.self, ImageCommand.self, KernelCommand.self, VolumeCommand.self, SnapshotCommand.self,
-                PoolCommand.self,
-                NetworkCommand.self,
-                RegistryCommand.self, NodeCommand.self, WorkspaceCommand.self,
-                ApplyCommand.self, ExportCommand.self,
-                OperationCommand.self, SystemCommand.self, VersionCommand.self,
-                ConfigCommand.self, DoctorCommand.self, CompletionCommand.self,
-            ] + CommandLineProgram.extra)
+            groupedSubcommands: [
+                CommandGroup(
+                    name: "Common",
+                    subcommands: [
+                        RunCommand.self, PsCommand.self, VMStartCommand.self, VMStopCommand.self, VMRestartCommand.self,
+                        VMKillCommand.self, VMRemoveCommand.self, ForkCommand.self, ImagesCommand.self,
+                        ImagePullCommand.self,
+                    ]),
+                CommandGroup(
+                    name: "Access",
+                    subcommands: [
+                        ExecCommand.self, AttachCommand.self, ConsoleCommand.self, SSHCommand.self,
+                        SSHConfigCommand.self, SSHProxyCommand.self, SSHKnownHostsCommand.self, CopyCommand.self,
+                        PortForwardCommand.self,
+                    ]),
+                CommandGroup(
+                    name: "Monitoring",
+                    subcommands: [
+                        LogsCommand.self, InspectCommand.self, VMStatsCommand.self, TopCommand.self, EventsCommand.self,
+                    ]),
+                CommandGroup(
+                    name: "Resource",
+                    subcommands: [
+                        VMCommand.self, ImageCommand.self, KernelCommand.self, RegistryCommand.self, VolumeCommand.self,
+                        NetworkCommand.self, SnapshotCommand.self, PoolCommand.self, WorkspaceCommand.self,
+                    ]),
+                CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
+                CommandGroup(
+                    name: "System",
+                    subcommands: [
+                        NodeCommand.self, OperationCommand.self, SystemCommand.self, ConfigCommand.self,
+                        DoctorCommand.self, VersionCommand.self, CompletionCommand.self,
+                    ] + CommandLineProgram.extra),
+            ])
     }
 }

@@ -4,11 +4,22 @@ internal import ArgumentParser
 struct VMCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "vm", abstract: "Manage VMs.", discussion: "Example: covey vm ls",
-        subcommands: [
-            VMCreateCommand.self, VMStartCommand.self, VMStopCommand.self, VMKillCommand.self, VMRestartCommand.self,
-            VMRemoveCommand.self, VMListCommand.self, VMInspectCommand.self, VMWaitCommand.self,
-            VMTimelineCommand.self, VMExplainCommand.self, VMSetCommand.self, VMRenameCommand.self,
-            VMPortsCommand.self, VMStatsCommand.self, VMCloneCommand.self, ForkCommand.self, VMProtectCommand.self,
-            VMPauseCommand.self, VMResumeCommand.self, VMSuspendCommand.self, VMPruneCommand.self,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Lifecycle",
+                subcommands: [
+                    VMCreateCommand.self, VMStartCommand.self, VMStopCommand.self, VMRestartCommand.self,
+                    VMKillCommand.self, VMPauseCommand.self, VMSuspendCommand.self, VMResumeCommand.self,
+                    VMRemoveCommand.self, VMPruneCommand.self,
+                ]),
+            CommandGroup(
+                name: "Status",
+                subcommands: [
+                    VMListCommand.self, VMInspectCommand.self, VMExplainCommand.self, VMStatsCommand.self,
+                    VMPortsCommand.self, VMTimelineCommand.self, VMWaitCommand.self,
+                ]),
+            CommandGroup(
+                name: "Update", subcommands: [VMSetCommand.self, VMRenameCommand.self, VMProtectCommand.self]),
+            CommandGroup(name: "Copy", subcommands: [VMCloneCommand.self, ForkCommand.self]),
         ])
 }
