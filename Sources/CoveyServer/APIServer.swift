@@ -17,8 +17,6 @@ package final class APIServer: Sendable {
     private let shutdown = ShutdownSignal()
     private let health: HealthStatus
     private let limiter: CallLimiter
-    /// What was counted of its calls.
-    package let counters = CallCounters()
 
     /// Makes a server; it touches nothing until ``run(onReady:)``.
     ///
@@ -111,8 +109,7 @@ package final class APIServer: Sendable {
         _ transport: Transport, callers: CallerSource
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
-            callers: callers, authorizer: authorizer, limiter: limiter, shutdown: shutdown, logger: logger,
-            counters: counters)
+            callers: callers, authorizer: authorizer, limiter: limiter, shutdown: shutdown, logger: logger)
         return GRPCServer(
             transport: transport,
             services: [

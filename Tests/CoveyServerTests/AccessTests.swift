@@ -79,7 +79,7 @@ import Testing
                 }
             }
             #expect(error?.code == .exhausted)
-            #expect(test.server.counters.snapshot["covey.v1.Monitoring/Version"]?.failed == [.exhausted: 1])
+            #expect(error?.remedy?.contains("api.rate-limit") == true)
         }
     }
 

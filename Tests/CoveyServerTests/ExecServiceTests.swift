@@ -166,7 +166,7 @@ import Testing
         try await TestServer.with { test in
             try await test.addMachine("web")
             let call = Task { try await test.call { try await $0.attach("web", exec: "endless") { _ in } } }
-            while test.server.counters.snapshot["covey.v1.VirtualMachines/Attach"]?.active != 1 { await Task.yield() }
+            while test.gateway.state.withLock({ $0.attached.isEmpty }) { await Task.yield() }
             call.cancel()
             _ = await call.result
             while test.gateway.state.withLock({ $0.cancelled }) == 0 { await Task.yield() }

@@ -5,7 +5,7 @@ package import GRPCCore
 internal import GRPCProtobuf
 package import Logging
 
-/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, counters, error mapping.
+/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, error mapping.
 package struct CallChain: ServerInterceptor {
     /// The metadata key under which the transport says who the peer is; what a client sends under it is dropped.
     package static let peerKey = "covey-peer-uid"
@@ -18,23 +18,20 @@ package struct CallChain: ServerInterceptor {
     private let limiter: CallLimiter
     private let shutdown: ShutdownSignal
     private let logger: Logger
-    /// What was counted.
-    package let counters: CallCounters
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limit: RateLimit, elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger,
-        counters: CallCounters = CallCounters()
+        limit: RateLimit, elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger
     ) {
         self.init(
             callers: callers, authorizer: authorizer, rules: rules, limiter: CallLimiter(limit, now: elapsed),
-            shutdown: shutdown, logger: logger, counters: counters)
+            shutdown: shutdown, logger: logger)
     }
 
     init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limiter: CallLimiter, shutdown: ShutdownSignal, logger: Logger, counters: CallCounters
+        limiter: CallLimiter, shutdown: ShutdownSignal, logger: Logger
     ) {
         self.callers = callers
         self.authorizer = authorizer
@@ -42,7 +39,6 @@ package struct CallChain: ServerInterceptor {
         self.limiter = limiter
         self.shutdown = shutdown
         self.logger = logger
-        self.counters = counters
     }
 
     package func intercept<Input: Sendable, Output: Sendable>(
@@ -50,7 +46,6 @@ package struct CallChain: ServerInterceptor {
         next: @Sendable (StreamingServerRequest<Input>, ServerContext) async throws -> StreamingServerResponse<Output>
     ) async throws -> StreamingServerResponse<Output> {
         let method = context.descriptor.fullyQualifiedMethod
-        counters.begin(method)
         do {
             let caller = try caller(of: request.metadata)
             try limiter.take(caller)
@@ -66,15 +61,13 @@ package struct CallChain: ServerInterceptor {
                 try await next(admitted, context)
             }
             switch response.accepted {
-            case .failure(let error): return end(method, failing: error)
+            case .failure(let error): return StreamingServerResponse(error: error)
             case .success(var contents):
                 let produce = contents.producer
                 contents.producer = { writer in
-                    do {
-                        let trailing = try await untilLeft(context) { try await produce(writer) }
-                        counters.end(method, failure: nil)
-                        return trailing
-                    } catch { throw failed(method, error) }
+                    do { return try await untilLeft(context) { try await produce(writer) } } catch {
+                        throw failed(method, error)
+                    }
                 }
                 response.accepted = .success(contents)
                 return response
@@ -129,19 +122,10 @@ package struct CallChain: ServerInterceptor {
         .unavailable, "the covey daemon is stopping", remedy: "try again after it restarts; VMs keep running",
         resource: ResourceReference("daemon", "covey"))
 
-    private func end<Output>(_ method: String, failing error: RPCError) -> StreamingServerResponse<Output> {
-        counters.end(method, failure: CoveyError(error).code)
-        return StreamingServerResponse(error: error)
-    }
-
     /// The error as it travels.
     private func failed(_ method: String, _ error: any Error) -> RPCError {
-        if let error = error as? RPCError {
-            counters.end(method, failure: CoveyError(error).code)
-            return error
-        }
+        if let error = error as? RPCError { return error }
         let known = CoveyError.wrapping(error)
-        counters.end(method, failure: known.code)
         logger.log(
             level: known.code == .internalError ? .error : .debug, "call failed",
             metadata: ["method": "\(method)", "code": "\(known.code.rawValue)", "error": "\(known.description)"])
