@@ -9,7 +9,7 @@ extension CoveyClient {
         _ id: MachineID, within limit: Duration, until holds: @escaping @Sendable (VirtualMachine) -> Bool
     ) async throws -> VirtualMachine? {
         try await withThrowingTaskGroup(of: VirtualMachine?.self) { group in
-            group.addTask { try await reconnecting { try await watch(id, until: holds) } }
+            group.addTask { try await reconnecting { try await watchMachine(id, until: holds) } }
             group.addTask {
                 try await Task.sleep(for: limit)
                 throw CoveyError(.deadline, "timed out after \(limit.text)")
@@ -19,7 +19,8 @@ extension CoveyClient {
         }
     }
 
-    private func watch(
+    /// Watches a VM until a condition holds, without reconnecting. Returns nil if it is deleted.
+    package func watchMachine(
         _ id: MachineID, until holds: @escaping @Sendable (VirtualMachine) -> Bool
     ) async throws -> VirtualMachine? {
         do {

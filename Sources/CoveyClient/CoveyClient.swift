@@ -150,12 +150,19 @@ package struct CoveyClient: Sendable {
     }
 
     /// Repeats a call or a watch while the daemon restarts, for at most ``patience``.
-    package func reconnecting<Result: Sendable>(_ body: () async throws -> Result) async throws -> Result {
+    ///
+    /// - Parameter includingStore: Whether to retry also when the daemon responds but its store is unavailable.
+    package func reconnecting<Result: Sendable>(includingStore: Bool = false, _ body: () async throws -> Result)
+        async throws -> Result
+    {
         while true {
             do {
                 return try await body()
-            } catch let lost as CoveyError where lost.code == .unavailable && lost.resource?.kind == "daemon" {
+            } catch let lost as CoveyError where lost.code == .unavailable {
+                let isDaemon = lost.resource?.kind == "daemon"
+                guard isDaemon || includingStore else { throw lost }
                 guard outage.record() < CoveyClient.patience else {
+                    guard isDaemon else { throw lost }
                     throw CoveyError(
                         .unavailable,
                         "lost the connection to the daemon and could not reconnect within "

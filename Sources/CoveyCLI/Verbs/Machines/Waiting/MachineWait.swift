@@ -1,6 +1,5 @@
 internal import CoveyClient
 internal import CoveyModel
-internal import Synchronization
 
 /// Waits until a machine is what the user wants to see; also over a daemon that is replaced.
 struct MachineWait: Sendable {
@@ -22,44 +21,15 @@ struct MachineWait: Sendable {
     }
 
     private func seen(_ client: CoveyClient, _ name: String) async throws -> VirtualMachine? {
-        // Once it was seen, it is meant and no other of its name.
-        let wanted = try await client.machine(name).metadata.id.description
-        var patience = ContinuousClock.now + CoveyClient.patience
-        let answered = Atomic<Bool>(false)
-        while true {
-            do {
-                return try await watched(client, wanted) { answered.store(true, ordering: .relaxed) }
-            } catch let lost as CoveyError where lost.code == .unavailable {
-                // However long a daemon was watched, patience begins when it is lost.
-                if answered.exchange(false, ordering: .relaxed) {
-                    patience = ContinuousClock.now + CoveyClient.patience
-                }
-                guard ContinuousClock.now < patience else { throw lost }
-                // No event tells that a daemon is back.
-                while CoveyClient.unreachable(client.endpoint) != nil, ContinuousClock.now < patience {
-                    try await Task.sleep(for: .milliseconds(200))
-                }
-                guard CoveyClient.unreachable(client.endpoint) == nil else { throw lost }
-                // A daemon that listens may still refuse: without a pause this would ask it as fast as it can.
-                try await Task.sleep(for: .milliseconds(200))
-                patience = max(patience, ContinuousClock.now + .seconds(5))
-            }
+        // Watch by id, because the name can be reused.
+        let first = try await client.machine(name).metadata
+        let last = try await client.reconnecting(includingStore: true) {
+            // The VM's own error also ends the watch. It is thrown below, where it cannot be mistaken for an outage.
+            try await client.watchMachine(first.id) { (try? reached($0)) != false }
         }
-    }
-
-    private func watched(
-        _ client: CoveyClient, _ name: String, answered: @escaping @Sendable () -> Void
-    ) async throws -> VirtualMachine? {
-        try await client.watchMachines(name) { event -> VirtualMachine?? in
-            answered()
-            switch event {
-            case .changed(let machine): return try reached(machine) ? .some(machine) : nil
-            case .deleted(_, let gone):
-                if goal == .deleted { return .some(nil) }
-                throw CoveyError.notFound("vm", gone)
-            case .synced: return nil
-            }
-        }
+        guard let last else { throw CoveyError.notFound("vm", first.name) }
+        _ = try reached(last)
+        return last
     }
 
     /// Whether it is what is waited for.
