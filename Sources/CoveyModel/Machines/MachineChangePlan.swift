@@ -124,8 +124,7 @@ package struct MachineChangePlan: Hashable, Sendable {
         if old.disk == nil, let disk = new.disk, disk < .defaultRootDisk, growth.1 == nil {
             growth.1 = "a disk that already has the default \(ByteCount.defaultRootDisk) keeps that size"
         }
-        let unset = image.map { $0 < .defaultRootDisk ? "default" : $0.description }
-        add("disk", old.disk?.description ?? unset, new.disk?.description ?? unset, growth)
+        add("disk", (old.disk ?? image)?.description, (new.disk ?? image)?.description, growth)
         add(
             "diskLimit", old.diskLimit?.text("iops"), new.diskLimit?.text("iops"),
             moment(
