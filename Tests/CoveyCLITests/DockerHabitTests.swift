@@ -61,6 +61,17 @@ import Testing
         #expect(UsageAdvice(words(typed)).suggestion == words(meant))
     }
 
+    @Test("an option meant for the guest gets a line that works without an entrypoint")
+    func guestOption() throws {
+        let hints = UsageAdvice(words("run --rm python:3 -m venv /v")).hints
+        let line = "run --rm python:3 python -m venv /v"
+        #expect(hints.contains("try: covey run --rm python:3 -- -m venv /v"))
+        #expect(hints.last?.hasSuffix("covey \(line)") == true)
+        let run = try #require(try Invocation(words(line)).parse() as? RunCommand)
+        let image = ImageConfiguration(command: ["python3"])
+        #expect(try run.process.arguments(run.command, image: image) == words("python -m venv /v"))
+    }
+
     @Test(
         "what has no equivalent gets advice and no line",
         arguments: ["build .", "run --gpus all x", "vm prune --filter a"])

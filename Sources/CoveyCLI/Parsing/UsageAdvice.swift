@@ -29,11 +29,13 @@ struct UsageAdvice {
                 candidates.append(words)
             }
         }
+        var forGuest: [String]?
         // In `run python -m venv`, -m is meant for the entrypoint.
         if invocation.createsMachine, let end = targetEnd, !options.words.contains("--") {
             var words = options.words
             words.insert("--", at: end)
             candidates.append(words)
+            forGuest = head + words
         }
         if path == ["volume", "create"] { candidates.append(options.words + ["--size", "10G"]) }
         if path == ["vm", "wait"] { candidates.append(options.words + ["--for", "exit"]) }
@@ -43,8 +45,23 @@ struct UsageAdvice {
             candidates.append(words + [options.words[index + 1]])
         }
         suggestion = candidates.map { head + $0 }.first { (try? Invocation($0).parse()) != nil }
-        if let suggestion { hints.append("try: covey " + suggestion.map(UsageAdvice.quoted).joined(separator: " ")) }
+        guard let suggestion else { return }
+        hints.append("try: \(UsageAdvice.line(suggestion))")
+        if suggestion == forGuest, let end = targetEnd { explainGuestOption(suggestion, separator: head.count + end) }
     }
+
+    /// Adds the line for an image without an entrypoint, such as Docker's python, where `-- -m venv` would fail too.
+    private mutating func explainGuestOption(_ line: [String], separator: Int) {
+        guard line.count > separator + 2, line[separator + 1].count == 2, line[separator + 1].hasPrefix("-"),
+            line[separator + 2].first?.isNumber == false, let image = line[separator - 1].split(separator: "/").last
+        else { return }
+        var named = line
+        named[separator] = String(image.prefix { $0 != ":" && $0 != "@" })
+        hints.insert("\(line[separator + 1]) directly after the image is read as an option of covey", at: 0)
+        hints.append("if the image has no entrypoint, name the command, as in: \(UsageAdvice.line(named))")
+    }
+
+    private static func line(_ words: [String]) -> String { (["covey"] + words.map(quoted)).joined(separator: " ") }
 
     /// Nil if no verb comes close.
     private mutating func correctingVerb(_ typed: Invocation) -> Invocation? {
