@@ -13,6 +13,10 @@ package struct Setting: Hashable, Codable, Sendable {
     package var source: String
     /// When a change takes effect: `reload`, once the daemon is told to read its configuration again; or `restart`.
     package var applies: String
+    /// The environment variable that sets it.
+    package var variable: String
+    /// What it configures.
+    package var description: String
 }
 
 /// A configuration, and for each setting where it came from.
@@ -121,7 +125,9 @@ private struct SettingReader {
 
     func setting(_ key: SettingKey) throws -> Setting {
         let (value, source) = try raw(key)
-        return Setting(key: key.rawValue, value: value, source: source, applies: key.isLive ? "reload" : "restart")
+        return Setting(
+            key: key.rawValue, value: value, source: source, applies: key.isLive ? "reload" : "restart",
+            variable: key.environmentVariable, description: key.explanation)
     }
 
     func folders() throws -> Folders {

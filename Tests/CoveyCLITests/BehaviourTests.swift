@@ -233,6 +233,8 @@ import Yams
         #expect(source["machine.accel"]?.hasSuffix(".yaml:4") == true)
         #expect(source["log.level"] == "default")
         #expect(resolved.settings.count == SettingKey.allCases.count)
+        let cpus = try #require(resolved.settings.first { $0.key == "machine.cpus" })
+        #expect(cpus.variable == "COVEY_MACHINE_CPUS" && cpus.description.contains("vCPUs"))
     }
 
     @Test("the daemon's own etcd is told where it is reached, and whom it joins; what others cannot be told is refused")
