@@ -1,4 +1,4 @@
-package import CoveyAPI
+internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
 internal import SwiftProtobuf
@@ -82,7 +82,7 @@ extension CoveyClient {
                 return nil
             }
         }
-        guard let result else { throw CoveyError(.unavailable, "the daemon ended the watch") }
+        guard let result else { throw CoveyError(.unavailable, "the daemon closed the watch") }
         return result
     }
 

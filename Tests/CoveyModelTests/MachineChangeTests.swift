@@ -52,7 +52,7 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
         #expect(fields.count == 14)
         #expect(fields.values.allSatisfy { $0.applies == .now && ($0.reason == nil || $0.field == "disk") })
         #expect(fields["cpus"] == FieldChange(field: "cpus", from: "2", to: "4"))
-        #expect(fields["disk"]?.from == "default" && fields["disk"]?.to == "2G")
+        #expect(fields["disk"]?.from == "100M" && fields["disk"]?.to == "2G")
         #expect(fields["disk"]?.reason == "a disk that already has the default 10G keeps that size")
         #expect(fields["labels.old"] == FieldChange(field: "labels.old", from: "x", to: nil))
         #expect(fields["labels.never"] == nil)
@@ -77,6 +77,20 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
             #expect(fields["disk"]?.applies == .nextStart && fields["diskLimit"]?.applies == .nextStart)
             #expect(fields["disk"]?.reason != nil)
         }
+    }
+
+    @Test("each lifecycle change is listed once")
+    func lifecycle() {
+        let old = Self.machine(.running)
+        var new = old
+        new.spec.idleStopMilliseconds = 60_000
+        new.spec.startAtBoot = true
+        new.spec.expiresAt = Timestamp(milliseconds: 0)
+        new.spec.health = HealthCheck(Probe(.tcp(port: 80)))
+        let fields = MachineChangePlan(from: old, to: new, live: []).fields
+        #expect(fields.map(\.field) == ["health", "expiresAt", "idleStop", "startAtBoot"])
+        #expect(fields.contains(FieldChange(field: "idleStop", from: nil, to: "1m")))
+        #expect(fields.last == FieldChange(field: "startAtBoot", from: "false", to: "true"))
     }
 
     @Test("what a run has already needs no start")
@@ -129,7 +143,7 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
             "volumes.v0": .now, "volumes.v1": .now, "volumes.v2": .now, "volumes.v3": .nextStart,
         ]
         #expect(plan.mapValues { $0.applies } == moments)
-        #expect(plan["volumes.v3"]?.reason == "its 3 places for disks are taken")
+        #expect(plan["volumes.v3"]?.reason == "all 3 hot-plug slots are in use")
         let paused = { (machine: VirtualMachine) in
             var machine = machine
             machine.status.phase = .paused

@@ -27,7 +27,7 @@ extension RestartPolicy {
                 throw CoveyError(.invalid, "restart.limit is negative")
             }
             self = .onFailure(limit: message.hasLimit ? try Int(wire: message.limit, "restart.limit") : nil)
-        case .unspecified: throw CoveyError(.invalid, "restart.mode is not given")
+        case .unspecified: throw CoveyError(.invalid, "restart.mode is required")
         case .UNRECOGNIZED(let value):
             throw CoveyError(
                 .invalid, "restart.mode has the unknown value \(value)",
@@ -79,96 +79,6 @@ extension MachineFile {
         } else {
             self.init(path: message.path, mode: message.mode, size: try Int(wire: message.size, "files.size"))
         }
-    }
-}
-
-extension Covey_V1_MachineSpec {
-    /// The message of a spec.
-    package init(_ model: MachineSpec) {
-        self.init()
-        wanted = model.wanted.wire
-        image = model.image
-        if let id = model.imageID { imageID = id.description }
-        if let kernel = model.kernel { self.kernel = kernel }
-        if let id = model.kernelID { kernelID = id.description }
-        cpus = Int64(model.cpus)
-        memoryBytes = model.memory.bytes
-        if let disk = model.disk { diskBytes = disk.bytes }
-        volumes = model.volumes.map { Covey_V1_VolumeMount($0) }
-        if let scratch = model.scratch { self.scratch = Covey_V1_ScratchDisk(scratch) }
-        shares = model.shares.map { Covey_V1_SharedFolder($0) }
-        networks = model.networks.map { Covey_V1_NetworkAttachment($0) }
-        ports = model.ports.map(\.description)
-        if let egress = model.egress { self.egress = egress.description }
-        if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
-        if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
-        driver = model.driver.wire
-        accel = model.accel.wire
-        restart = Covey_V1_RestartPolicy(model.restart)
-        if let program = model.program { self.program = Covey_V1_Program(program) }
-        environment = model.environment
-        // What they hold may be secret: only the machine is told.
-        files = model.files.map { Covey_V1_MachineFile($0.withheld) }
-        sshKeys = model.sshKeys
-        if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
-        removeWhenStopped = model.removeWhenStopped
-        ready = model.ready.wire
-        if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
-        stopTimeoutMilliseconds = model.stopTimeoutMilliseconds
-        restartRequest = model.restartRequest
-        forceStop = model.forceStop
-        startRequest = model.startRequest
-        deleting = model.deleting
-        if let description = model.description { description_p = description }
-        protected = model.protected
-        if let source = model.source { self.source = Covey_V1_MachineSource(source) }
-        if let origin = model.origin { self.origin = Covey_V1_MachineOrigin(origin) }
-        if let fork = model.fork { self.fork = Covey_V1_MachineFork(fork) }
-        if let schedule = model.snapshots { snapshots = Covey_V1_SnapshotSchedule(schedule) }
-        if let pool = model.pool { self.pool = pool.description }
-        set(life: model)
-    }
-}
-
-extension MachineSpec {
-    /// The value of a message.
-    package init(_ message: Covey_V1_MachineSpec) throws(CoveyError) {
-        self.init(
-            image: message.image, wanted: try WantedState(wire: message.wanted, "spec.wanted"),
-            cpus: try Int(wire: message.cpus, "spec.cpus"), memory: ByteCount(message.memoryBytes),
-            disk: message.hasDiskBytes ? ByteCount(message.diskBytes) : nil,
-            kernel: message.hasKernel ? message.kernel : nil,
-            driver: try DriverName.optional(message.driver, "spec.driver"),
-            accel: try Accelerator(wire: message.accel, "spec.accel"), restart: try RestartPolicy(message.restart),
-            program: message.hasProgram ? Program(message.program) : nil, environment: message.environment,
-            removeWhenStopped: message.removeWhenStopped, ready: try ReadyCheck(wire: message.ready, "spec.ready"))
-        if message.hasImageID { imageID = try ImageID(wire: message.imageID, "spec.image_id") }
-        if message.hasKernelID { kernelID = try KernelID(wire: message.kernelID, "spec.kernel_id") }
-        volumes = try message.volumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
-        if message.hasScratch { scratch = ScratchDisk(message.scratch) }
-        shares = message.shares.map { SharedFolder($0) }
-        networks = try message.networks.converted { item throws(CoveyError) in try NetworkAttachment(item) }
-        ports = try message.ports.ports("spec.ports")
-        if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "spec.egress") }
-        if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
-        if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
-        if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "spec.ready_probe") }
-        files = try message.files.converted { file throws(CoveyError) in try MachineFile(file) }
-        sshKeys = message.sshKeys
-        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
-        stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
-        restartRequest = message.restartRequest
-        forceStop = message.forceStop
-        startRequest = message.startRequest
-        deleting = message.deleting
-        if message.hasDescription_p { description = message.description_p }
-        protected = message.protected
-        if message.hasSource { source = try MachineSource(message.source) }
-        if message.hasOrigin { origin = try MachineOrigin(message.origin) }
-        if message.hasFork { fork = try ForkRequest(message.fork) }
-        if message.hasSnapshots { snapshots = try SnapshotSchedule(message.snapshots) }
-        if message.hasPool { pool = try PoolID(wire: message.pool, "spec.pool") }
-        try set(life: message)
     }
 }
 

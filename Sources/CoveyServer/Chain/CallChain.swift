@@ -5,7 +5,7 @@ package import GRPCCore
 internal import GRPCProtobuf
 package import Logging
 
-/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, counters, error mapping.
+/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, error mapping.
 package struct CallChain: ServerInterceptor {
     /// The metadata key under which the transport says who the peer is; what a client sends under it is dropped.
     package static let peerKey = "covey-peer-uid"
@@ -18,23 +18,20 @@ package struct CallChain: ServerInterceptor {
     private let limiter: CallLimiter
     private let shutdown: ShutdownSignal
     private let logger: Logger
-    /// What was counted.
-    package let counters: CallCounters
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limit: RateLimit, elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger,
-        counters: CallCounters = CallCounters()
+        limit: RateLimit, elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger
     ) {
         self.init(
             callers: callers, authorizer: authorizer, rules: rules, limiter: CallLimiter(limit, now: elapsed),
-            shutdown: shutdown, logger: logger, counters: counters)
+            shutdown: shutdown, logger: logger)
     }
 
     init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limiter: CallLimiter, shutdown: ShutdownSignal, logger: Logger, counters: CallCounters
+        limiter: CallLimiter, shutdown: ShutdownSignal, logger: Logger
     ) {
         self.callers = callers
         self.authorizer = authorizer
@@ -42,7 +39,6 @@ package struct CallChain: ServerInterceptor {
         self.limiter = limiter
         self.shutdown = shutdown
         self.logger = logger
-        self.counters = counters
     }
 
     package func intercept<Input: Sendable, Output: Sendable>(
@@ -50,12 +46,11 @@ package struct CallChain: ServerInterceptor {
         next: @Sendable (StreamingServerRequest<Input>, ServerContext) async throws -> StreamingServerResponse<Output>
     ) async throws -> StreamingServerResponse<Output> {
         let method = context.descriptor.fullyQualifiedMethod
-        counters.begin(method)
         do {
             let caller = try caller(of: request.metadata)
             try limiter.take(caller)
             guard let rule = rules[method] else {
-                throw CoveyError(.denied, "method \(method) has no rule, so nobody may call it")
+                throw CoveyError(.denied, "method \(method) has no access rule and is denied")
             }
             if shutdown.isRaised { throw CallChain.stopping }
             var admitted = request
@@ -66,15 +61,13 @@ package struct CallChain: ServerInterceptor {
                 try await next(admitted, context)
             }
             switch response.accepted {
-            case .failure(let error): return end(method, failing: error)
+            case .failure(let error): return StreamingServerResponse(error: error)
             case .success(var contents):
                 let produce = contents.producer
                 contents.producer = { writer in
-                    do {
-                        let trailing = try await untilLeft(context) { try await produce(writer) }
-                        counters.end(method, failure: nil)
-                        return trailing
-                    } catch { throw failed(method, error) }
+                    do { return try await untilLeft(context) { try await produce(writer) } } catch {
+                        throw failed(method, error)
+                    }
                 }
                 response.accepted = .success(contents)
                 return response
@@ -88,7 +81,7 @@ package struct CallChain: ServerInterceptor {
         case .peerCredentials:
             let named = metadata[stringValues: CallChain.peerKey].first { _ in true }
             guard let named, let uid = UInt32(named) else {
-                throw CoveyError(.unauthenticated, "the caller's user is not known")
+                throw CoveyError(.unauthenticated, "cannot identify the calling user")
             }
             return Caller(uid: uid)
         }
@@ -110,7 +103,7 @@ package struct CallChain: ServerInterceptor {
             group.addTask { try await body() }
             group.addTask {
                 try await context.cancellation.cancelled
-                throw CoveyError(.cancelled, "the caller left or its deadline passed")
+                throw CoveyError(.cancelled, "the client disconnected or its deadline expired")
             }
             group.addTask {
                 await shutdown.wait()
@@ -126,22 +119,13 @@ package struct CallChain: ServerInterceptor {
     }
 
     private static let stopping = CoveyError(
-        .unavailable, "the covey daemon is stopping", remedy: "try again when it is back; machines go on running",
+        .unavailable, "the covey daemon is stopping", remedy: "try again after it restarts; VMs keep running",
         resource: ResourceReference("daemon", "covey"))
-
-    private func end<Output>(_ method: String, failing error: RPCError) -> StreamingServerResponse<Output> {
-        counters.end(method, failure: CoveyError(error).code)
-        return StreamingServerResponse(error: error)
-    }
 
     /// The error as it travels.
     private func failed(_ method: String, _ error: any Error) -> RPCError {
-        if let error = error as? RPCError {
-            counters.end(method, failure: CoveyError(error).code)
-            return error
-        }
+        if let error = error as? RPCError { return error }
         let known = CoveyError.wrapping(error)
-        counters.end(method, failure: known.code)
         logger.log(
             level: known.code == .internalError ? .error : .debug, "call failed",
             metadata: ["method": "\(method)", "code": "\(known.code.rawValue)", "error": "\(known.description)"])
@@ -164,7 +148,7 @@ private struct FirstMessage: Sendable {
         case .host(let permission): try await authorizer.authorize(caller, permission, tenant: nil)
         case .tenant(let permission):
             guard let name = scope?.scopeTenant else {
-                throw CoveyError(.internalError, "the request of \(method) names no tenant")
+                throw CoveyError(.internalError, "the \(method) request does not specify a tenant")
             }
             try await authorizer.authorize(caller, permission, tenant: try Tenant(named: name))
         }
@@ -174,8 +158,8 @@ private struct FirstMessage: Sendable {
         let valid = id.utf8.count <= 128 && id.utf8.allSatisfy { (33...126).contains($0) }
         guard valid else {
             throw CoveyError(
-                .invalid, "the request id is no printable ASCII of at most 128 bytes",
-                remedy: "use a random UUID for each request, and the same one to repeat it")
+                .invalid, "the request id must be at most 128 printable ASCII characters",
+                remedy: "use a random UUID for each request, and reuse it for retries")
         }
     }
 }

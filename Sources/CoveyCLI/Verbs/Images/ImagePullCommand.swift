@@ -1,0 +1,126 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey image pull`.
+struct ImagePullCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "pull", abstract: "Pull an image from a registry or a catalog.",
+        discussion: """
+            References use Docker's syntax. Credentials come from covey registry login, docker or podman. CATALOG/NAME \
+            refers to a catalog entry if a catalog of that name is configured; see `covey image catalog`.
+
+            Example: covey image pull alpine:3.20
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Local name of the image (default: the reference).")
+    var name: String?
+
+    @Flag(name: .customLong("plain-http"), help: "Connect to the registry without TLS.")
+    var plainHTTP = false
+
+    @Flag(help: "Allow unsigned and plain HTTP catalogs.")
+    var insecure = false
+
+    @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
+    var detach = false
+
+    @Argument(help: "The image, such as debian:bookworm or registry.example.com/team/app:1.2.")
+    var reference: String
+
+    func perform() async throws -> Int32 {
+        let parsed = try ImageReference(reference)
+        let credentials = try await RegistryLogins().credentials(for: parsed)
+        return try await global.connect { client in
+            let asked =
+                if insecure {
+                    try await client.pullImage(CatalogReference(reference, insecure: true), name: name)
+                } else {
+                    try await client.pullImage(
+                        reference, name: name, plainHTTP: plainHTTP, credentials: credentials)
+                }
+            if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
+            let now = detach ? asked.image : try await client.image(asked.image.metadata.id.description)
+            try global.printed.mutated(now, name: now.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// Fetches the image that a machine is to be made of, where it is not there.
+struct MissingImage: Sendable {
+    private static let builtHere = "debian"
+    private static let builtIn = "busybox"
+
+    let name: String
+    let quiet: Bool
+
+    private var isDebian: Bool {
+        name == MissingImage.builtHere || name.hasPrefix(MissingImage.builtHere + ":")
+    }
+
+    /// What a registry is asked for; nil for what is made here, and for a name that is no reference.
+    private var reference: ImageReference? {
+        guard name != MissingImage.builtIn, !isDebian else { return nil }
+        return try? ImageReference(name)
+    }
+
+    /// The image where it is there.
+    func find(_ client: CoveyClient) async throws -> Image? {
+        if let image = try await present(client, name) { return image }
+        guard let reference, reference.familiar != name else { return nil }
+        return try await present(client, reference.familiar)
+    }
+
+    /// The image; nil for one that is built here and not there yet, and for a name that is no reference: the daemon
+    /// says what to do. Errors: those of the pull.
+    func fetch(_ client: CoveyClient) async throws -> Image? {
+        if let image = try await find(client) { return image }
+        guard let reference else { return nil }
+        let credentials = try await RegistryLogins().credentials(for: reference)
+        let asked = try await client.pullImage(name, credentials: credentials)
+        do {
+            try await client.finishShowing(asked.operation, quiet: quiet)
+        } catch let error as CoveyError where error.code == .unavailable {
+            // Nobody knows whether it exists: it is not here, and its registry does not answer.
+            throw CoveyError(
+                .notFound, "image \(name) is not present and could not be pulled",
+                remedy: error.remedy.map { "list local images with covey image ls; \($0)" }, cause: error)
+        }
+        return try await client.image(asked.image.metadata.id.description)
+    }
+
+    /// Fetches it, and fails where no machine can be made of it. Errors: those of the pull; ``ErrorCode/notFound``;
+    /// ``ErrorCode/conflict`` for one that could not be made.
+    func require(_ client: CoveyClient) async throws {
+        if let image = try await fetch(client) {
+            switch image.status.state {
+            case .ready, .pending, .building: return
+            case .failed, .deleting:
+                throw CoveyError(
+                    .conflict, "image \(name) is \(image.status.state.rawValue)",
+                    remedy: "remove it (covey image rm \(name)) and create it again")
+            }
+        }
+        if name == MissingImage.builtIn { return }
+        // `debian:SUITE` is also what `covey image build debian` made.
+        let isThere = try await client.listImages().contains { image in
+            guard case .debian(let suite, _) = image.spec.source else { return false }
+            return name == "\(image.metadata.name):\(suite)"
+        }
+        guard !isThere else { return }
+        throw CoveyError.notFound(
+            "image", name,
+            remedy: isDebian ? "build it: covey image build \(name)" : "list local images with covey image ls")
+    }
+
+    private func present(_ client: CoveyClient, _ name: String) async throws -> Image? {
+        do {
+            return try await client.image(name)
+        } catch let error as CoveyError where error.code == .notFound {
+            return nil
+        }
+    }
+}

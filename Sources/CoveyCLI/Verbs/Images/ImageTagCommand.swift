@@ -1,0 +1,66 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey image tag`.
+struct ImageTagCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "tag", abstract: "Add another name to an image.",
+        discussion: """
+            Both names share the content, which is kept until the last name is removed.
+
+            Example: covey image tag docker.io/library/alpine base
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The image.")
+    var image: String
+
+    @Argument(help: "The new name.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let asked = try await client.tagImage(image, as: name)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(try await client.image(asked.subject.metadata.id.description), name: name)
+            return 0
+        }
+    }
+}
+
+/// `covey image prune`.
+struct ImagePruneCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "prune", abstract: "Delete unused image data.",
+        discussion: """
+            Deletes unreferenced layers and downloads, and failed images. With --all, also deletes pulled images that \
+            no VM uses. Built, registered and promoted images are always kept.
+
+            Example: covey image prune --all --dry-run
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(name: .shortAndLong, help: "Also delete pulled images that no VM uses.")
+    var all = false
+
+    @Flag(help: "Show what would be deleted without deleting it.")
+    var dryRun = false
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let items = try await client.pruneImages(all: all, dryRun: dryRun)
+            let columns: [Column<PrunedItem>] = [
+                Column("KIND") { $0.kind.rawValue }, Column("NAME") { $0.name }, Column("FREED") { $0.freed.rounded },
+            ]
+            if !items.isEmpty || global.printed.format != .table { try global.printed.list(items, columns) { $0.name } }
+            if !global.quiet {
+                let total = ByteCount(items.reduce(0) { $0 + $1.freed.bytes })
+                Standard.error("\(dryRun ? "would free" : "freed") \(total.rounded)\n")
+            }
+            return 0
+        }
+    }
+}

@@ -1,0 +1,38 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey vm start`.
+struct VMStartCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "start", abstract: "Start VMs.",
+        discussion: """
+            A suspended VM resumes from its saved memory.
+
+            Example: covey vm start web
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "What to wait for: created, running or ready.")
+    var wait: CreateGoal = .ready
+
+    @Option(help: "Maximum time to wait, such as 90s.")
+    var timeout: DurationArgument?
+
+    @Flag(help: "Discard the saved memory of a suspended VM and boot it.")
+    var cold = false
+
+    @Argument(help: "The VMs.")
+    var vms: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(vms) { name in
+                let asked = try await client.startMachine(name, cold: cold)
+                try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
+                try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
+            }
+        }
+    }
+}

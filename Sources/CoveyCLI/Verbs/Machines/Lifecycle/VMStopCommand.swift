@@ -1,0 +1,36 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey vm stop`.
+struct VMStopCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "stop", abstract: "Stop VMs.", discussion: "Example: covey vm stop --timeout 30s web")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(
+        name: [.short, .long, .customLong("time")],
+        help: "Time to wait for the guest to stop before killing it, such as 30s.")
+    var timeout: GracePeriod?
+
+    @Flag(name: .shortAndLong, help: "Kill the VM without a graceful shutdown.")
+    var force = false
+
+    @Argument(help: "The VMs.")
+    var vms: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(vms) { name in
+                let asked = try await client.stopMachine(name, timeout: timeout?.duration, force: force)
+                try await client.finishShowing(asked.operation, quiet: global.quiet)
+                let effects = EffectWait(client: client)
+                if asked.operation != nil, asked.subject.spec.removeWhenStopped {
+                    try await effects.runEnded(asked.subject)
+                }
+                try global.printed.mutated(try await effects.current(asked.subject), name: name)
+            }
+        }
+    }
+}

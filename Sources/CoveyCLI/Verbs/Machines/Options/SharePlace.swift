@@ -1,0 +1,54 @@
+internal import ArgumentParser
+internal import CoveyModel
+internal import Glibc
+
+extension SharedFolder: ExpressibleByArgument {
+    package init?(argument: String) { self.init(argument) }
+}
+
+/// A folder of the host as the caller's shell names it.
+struct SharePlace {
+    /// The folder with an absolute path. Links and `..` in it are the kernel's to follow, at each start of the machine.
+    let folder: SharedFolder
+
+    /// Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid``, ``ErrorCode/denied`` for what is no folder to the caller.
+    init(named wanted: SharedFolder) throws {
+        var folder = wanted
+        if !folder.hostPath.hasPrefix("/") {
+            guard let here = getcwd(nil, 0) else {
+                throw CoveyError(.failure, "the working directory no longer exists", remedy: "use an absolute path")
+            }
+            defer { free(here) }
+            let relative = wanted.hostPath.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
+            let base = String(cString: here)
+            folder.hostPath = relative.isEmpty ? base : base == "/" ? "/\(relative)" : "\(base)/\(relative)"
+        }
+        guard let list = opendir(folder.hostPath) else { throw SharePlace.problem(folder, errno) }
+        closedir(list)
+        guard access(folder.hostPath, X_OK) == 0 else { throw SharePlace.problem(folder, errno) }
+        self.folder = folder
+    }
+
+    private static func problem(_ folder: SharedFolder, _ number: Int32) -> CoveyError {
+        let path = folder.hostPath
+        let reference = ResourceReference("folder", path)
+        return switch number {
+        case ENOENT:
+            CoveyError(
+                .notFound, "the directory \(path) does not exist",
+                remedy: "create it, or mount a named volume with --volume NAME:\(folder.path)",
+                resource: reference)
+        case ENOTDIR:
+            CoveyError(
+                .invalid, "\(path) is not a directory",
+                remedy: "copy a single file with --file \(path):\(folder.path), or share its directory",
+                resource: reference)
+        case EACCES:
+            CoveyError(
+                .denied, "permission denied for directory \(path)", remedy: "share a directory that you can read",
+                resource: reference)
+        case _:
+            CoveyError(.failure, "the directory \(path) cannot be shared: \(String(cString: strerror(number)))")
+        }
+    }
+}

@@ -1,0 +1,63 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+extension RunCommand {
+    /// Lets a machine that waits in a pool go on, and runs the command in it.
+    func performInPool(_ pool: String) async throws -> Int32 {
+        var others = try machine.request(image: "", program: nil)
+        others.name = nil
+        let usual = try MachineOptions.parse([]).request(image: "", program: nil)
+        guard others == usual, machine.storage.file.isEmpty, machine.storage.userData == nil, machine.wait == nil,
+            !dryRun
+        else {
+            throw ValidationError(
+                "a pool's VMs are configured by its snapshot: the only VM options allowed with --pool are "
+                    + "--name and --timeout")
+        }
+        let arguments = try process.arguments(command, image: nil, terminal: tty)
+        return try await global.connect { client in
+            let program = Program(
+                arguments: arguments, environment: tty ? RunCommand.terminalEnvironment : [:], terminal: tty,
+                standardInput: interactive)
+            guard !detach, !arguments.isEmpty else {
+                return try await makeEach { name in
+                    try await client.takeMachine(from: pool, as: name, removeWhenStopped: rm)
+                } finish: { taken in
+                    let id = try await goOn(client, taken)
+                    if !arguments.isEmpty {
+                        _ = try await client.exec(id, program, detach: true, id: CoveyClient.requestID()) { _ in }
+                    }
+                    try global.printed.mutated(try await client.machine(id), name: taken.subject.metadata.name)
+                } leave: { taken in
+                    try await leave(client, taken)
+                }
+            }
+            let taken = try await client.takeMachine(from: pool, as: machine.name, removeWhenStopped: rm)
+            let id = try await goOn(client, taken)
+            let ran: (code: Int32, goesOn: Bool)
+            do {
+                ran = try await client.relay(program, in: id, detachKeys)
+            } catch {
+                try await cleanUp(client, id)
+                throw error
+            }
+            if rm && !ran.goesOn {
+                try await cleanUp(client, id)
+            }
+            return ran.code
+        }
+    }
+
+    /// Waits until a machine that was taken goes on. Returns its id.
+    private func goOn(_ client: CoveyClient, _ taken: Mutation<VirtualMachine>) async throws -> String {
+        let id = taken.subject.metadata.id.description
+        do {
+            try await client.finishShowing(taken.operation, quiet: true, limit: machine.timeout?.duration)
+        } catch {
+            try await cleanUp(client, id)
+            throw error
+        }
+        return id
+    }
+}

@@ -1,0 +1,43 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey vm clone`.
+struct VMCloneCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "clone", abstract: "Create a VM from a copy of a stopped VM's disk.",
+        discussion: """
+            The clone gets its own name, addresses, SSH host keys and machine ID. Published ports and writable volumes \
+            are not copied. The clone stays stopped unless --start is given.
+
+            Example: covey vm stop web && covey vm clone web shop --start
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(help: "Start the clone and wait until it is ready.")
+    var start = false
+
+    @Argument(help: "The VM.")
+    var vm: String
+
+    @Argument(help: "Name of the clone: 1 to 63 characters of a-z, 0-9 and -.")
+    var new: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let made = try await client.cloneMachine(vm, as: new)
+            try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
+            if !global.quiet {
+                for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }
+            }
+            let id = made.mutation.subject.metadata.id.description
+            if start {
+                let started = try await client.startMachine(id)
+                try await client.finishShowing(started.operation, quiet: global.quiet)
+            }
+            try global.printed.mutated(try await client.machine(id), name: new)
+            return 0
+        }
+    }
+}

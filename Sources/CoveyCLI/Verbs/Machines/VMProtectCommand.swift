@@ -1,0 +1,33 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey vm protect`.
+struct VMProtectCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "protect", abstract: "Protect VMs from deletion, including forced deletion.",
+        discussion: """
+            All other commands still work on a protected VM. `vm inspect` shows the protection, and --off removes it.
+
+            Example: covey vm protect web
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(help: "Remove the protection.")
+    var off = false
+
+    @Argument(help: "The VMs.")
+    var vms: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(vms) { name in
+                var change = MachineChange()
+                change.protected = !off
+                let machine = try await client.updateMachine(name, change)
+                try global.printed.mutated(machine, name: machine.metadata.name)
+            }
+        }
+    }
+}

@@ -1,0 +1,30 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey vm rename`.
+struct VMRenameCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rename", abstract: "Rename a VM.",
+        discussion: """
+            The VM can be running. Its DNS name changes from OLD.vm to NEW.vm, and its host name is updated.
+
+            Example: covey vm rename web shop
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The VM.")
+    var old: String
+
+    @Argument(help: "New name: 1 to 63 characters of a-z, 0-9 and -.")
+    var new: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let machine = try await client.renameMachine(old, to: new)
+            try global.printed.mutated(machine, name: machine.metadata.name)
+            return 0
+        }
+    }
+}

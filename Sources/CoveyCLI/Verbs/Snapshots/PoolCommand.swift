@@ -1,0 +1,144 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey pool`.
+struct PoolCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "pool", abstract: "Manage pools of pre-warmed VMs.",
+        discussion: "Example: covey pool ls",
+        subcommands: [
+            PoolListCommand.self, PoolCreateCommand.self, PoolSetCommand.self, PoolInspectCommand.self,
+            PoolRemoveCommand.self,
+        ])
+}
+
+/// `covey pool ls`.
+struct PoolListCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "ls", abstract: "List pools.",
+        discussion: """
+            HITS counts requests served by a pre-warmed VM. WAITS counts requests that found the pool empty.
+
+            Example: covey pool ls
+            """, aliases: ["list"])
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let columns: [Column<Pool>] = [
+                Column("NAME") { $0.metadata.name },
+                Column("SNAPSHOT") { $0.spec.snapshotName },
+                Column("READY") { "\($0.status.ready)/\($0.spec.size)" },
+                Column("HITS") { "\($0.status.hits)" },
+                Column("WAITS") { "\($0.status.waits)" },
+                Column("PROBLEM") { $0.status.lastError?.message ?? "-" },
+            ]
+            try global.printed.list(try await client.listPools(), columns) { $0.metadata.name }
+            return 0
+        }
+    }
+}
+
+/// `covey pool create`.
+struct PoolCreateCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "create", abstract: "Create a pool of pre-warmed VMs from a snapshot.",
+        discussion: """
+            The VMs are restored from the snapshot one at a time, while the host has free memory, and kept paused. \
+            `covey run --pool NAME` takes one and resumes it.
+
+            Example: covey pool create ci --from warm --size 3
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "The snapshot.")
+    var from: String
+
+    @Option(help: "Number of VMs to keep ready, 0 to \(PoolSpec.largest).")
+    var size: Int
+
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
+    var label: [KeyValue] = []
+
+    @Argument(help: "The name.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let pool = try await client.createPool(name, from: from, size: size, labels: label.map)
+            try global.printed.mutated(pool, name: pool.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey pool set`.
+struct PoolSetCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "set", abstract: "Resize a pool.",
+        discussion: "Example: covey pool set ci --size 5")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Number of VMs to keep ready, 0 to \(PoolSpec.largest).")
+    var size: Int
+
+    @Argument(help: "The pool.")
+    var pool: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let pool = try await client.resizePool(pool, to: size)
+            try global.printed.mutated(pool, name: pool.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey pool inspect`.
+struct PoolInspectCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "inspect", abstract: "Show the details of a pool.",
+        discussion: "Example: covey pool inspect ci")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The pool.")
+    var pool: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let pool = try await client.pool(pool)
+            try global.printed.object(pool, name: pool.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey pool rm`.
+struct PoolRemoveCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rm", abstract: "Delete pools and their idle VMs.",
+        discussion: "Example: covey pool rm ci", aliases: ["delete"])
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The pools.")
+    var pools: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(pools) { name in
+                let pool = try await client.pool(name)
+                try await client.deletePool(name)
+                for machine in try await client.listMachines() where machine.spec.pool == pool.metadata.id {
+                    try await EffectWait(client: client).deleted(machine)
+                }
+                try global.printed.mutated(pool, name: pool.metadata.name)
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey snapshot`.
+struct SnapshotCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "snapshot", abstract: "Manage VM snapshots.",
+        discussion: "Example: covey snapshot ls",
+        subcommands: [
+            SnapshotListCommand.self, SnapshotCreateCommand.self, SnapshotRestoreCommand.self,
+            SnapshotInspectCommand.self, SnapshotScheduleCommand.self, SnapshotRemoveCommand.self,
+            SnapshotExportCommand.self, SnapshotImportCommand.self,
+        ])
+}
+
+/// `covey snapshot ls`.
+struct SnapshotListCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "ls", abstract: "List snapshots.", discussion: "Example: covey snapshot ls", aliases: ["list"])
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let snapshots = try await client.listSnapshots()
+            let names = Dictionary(snapshots.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
+            let columns: [Column<Snapshot>] = [
+                Column("NAME") { $0.metadata.name },
+                Column("VM") { $0.spec.machine.name },
+                Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
+                Column("MEMORY") { $0.status.memory?.rounded ?? "-" },
+                Column("DISK") { $0.status.disk?.rounded ?? "-" },
+                Column("PARENT") { $0.spec.parent.flatMap { names[$0] } ?? "-" },
+                Column("TAKEN") { $0.status.takenAt?.inSeconds ?? "-" },
+            ]
+            try global.printed.list(snapshots, columns) { $0.metadata.name }
+            return 0
+        }
+    }
+}
+
+/// `covey snapshot create`.
+struct SnapshotCreateCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "create", abstract: "Take a snapshot of a VM.",
+        discussion: """
+            A running VM is paused briefly while its memory and disk are captured. A snapshot of a suspended VM also \
+            has both; that of a stopped VM has only the disk.
+
+            Example: covey snapshot create web before-upgrade
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
+    var label: [KeyValue] = []
+
+    @Option(help: "Maximum time to wait, such as 90s.")
+    var timeout: DurationArgument?
+
+    @Argument(help: "The VM.")
+    var vm: String
+
+    @Argument(help: "Snapshot name (default: the VM's name and a number).")
+    var name: String?
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let (asked, left) = try await client.createSnapshot(of: vm, as: name, labels: label.map)
+            try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
+            let snapshot = try await client.snapshot(asked.subject.metadata.id.description)
+            try global.printed.mutated(snapshot, name: snapshot.metadata.name)
+            guard !global.quiet else { return 0 }
+            for sentence in left { Standard.error("covey: not copied: \(sentence)\n") }
+            if let time = snapshot.status.stoodStillMilliseconds {
+                Standard.error("covey: \(snapshot.spec.machine.name) was paused for \(time) ms\n")
+            }
+            return 0
+        }
+    }
+}
+
+/// `covey snapshot restore`.
+struct SnapshotRestoreCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "restore", abstract: "Restore a VM from a snapshot.",
+        discussion: """
+            With --as, creates a new VM with its own name, addresses and keys. Otherwise reverts the original VM, \
+            which must be stopped and loses all changes made since the snapshot.
+
+            Example: covey snapshot restore before-upgrade --as web-2
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Restore into a new VM with this name.")
+    var `as`: String?
+
+    @Flag(help: "Boot from the snapshot's disk without restoring memory.")
+    var cold = false
+
+    @Option(help: "Maximum time to wait, such as 90s.")
+    var timeout: DurationArgument?
+
+    @Argument(help: "The snapshot.")
+    var snapshot: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let asked = try await client.restoreSnapshot(snapshot, as: self.as, cold: cold)
+            try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
+            let machine = try await client.machine(asked.subject.metadata.id.description)
+            try global.printed.mutated(machine, name: machine.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey snapshot inspect`.
+struct SnapshotInspectCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "inspect", abstract: "Show the details of a snapshot.",
+        discussion: "Example: covey snapshot inspect before-upgrade")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The snapshot.")
+    var snapshot: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let snapshot = try await client.snapshot(snapshot)
+            try global.printed.object(snapshot, name: snapshot.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey snapshot schedule`.
+struct SnapshotScheduleCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "schedule", abstract: "Schedule periodic snapshots of a running VM.",
+        discussion: """
+            The first snapshot is taken immediately. Snapshots are named automatically, and only the newest are kept.
+
+            Example: covey snapshot schedule web --every 6h --keep 4
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Interval between snapshots, such as 6h.")
+    var every: DurationArgument?
+
+    @Option(help: "Number of snapshots to keep, 1 to 100.")
+    var keep = 7
+
+    @Flag(help: "Remove the schedule and keep existing snapshots.")
+    var off = false
+
+    @Argument(help: "The VM.")
+    var vm: String
+
+    func validate() throws {
+        if off == (every != nil) { throw ValidationError("specify either --every or --off") }
+    }
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let schedule = try every.map { try SnapshotSchedule(every: $0.duration, keep: keep) }
+            let machine = try await client.scheduleSnapshots(of: vm, schedule)
+            try global.printed.mutated(machine, name: machine.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey snapshot rm`.
+struct SnapshotRemoveCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rm", abstract: "Delete snapshots. VMs restored from them are not affected.",
+        discussion: "Example: covey snapshot rm before-upgrade", aliases: ["delete"])
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The snapshots.")
+    var snapshots: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(snapshots) { name in
+                let asked = try await client.deleteSnapshot(name)
+                try await client.finishShowing(asked.operation, quiet: global.quiet)
+                try global.printed.mutated(asked.subject, name: name)
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveySystem
+internal import Glibc
+
+/// `covey snapshot export`.
+struct SnapshotExportCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "export", abstract: "Export a snapshot to a file.",
+        discussion: """
+            The file contains the disk and memory, including any secrets, and is readable only by its owner.
+
+            Example: covey snapshot export before-upgrade web.snapshot
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(help: "Overwrite the file if it exists.")
+    var replace = false
+
+    @Argument(help: "The snapshot.")
+    var snapshot: String
+
+    @Argument(help: "Output file, or - for standard output.", completion: .file())
+    var file: String
+
+    func perform() async throws -> Int32 {
+        if file == "-" {
+            guard !Standard.isTerminal(STDOUT_FILENO) else {
+                throw ValidationError("cannot write a snapshot to a terminal: specify a file, or redirect the output")
+            }
+            let streams = try StandardStreams()
+            try await global.connect { client in
+                try await client.exportSnapshot(snapshot) { try await streams.write(STDOUT_FILENO, $0) }
+            }
+            return 0
+        }
+        guard replace || !fileExists(file) else { throw taken }
+        // Under another name until it is whole.
+        let partial = "\(file).partial"
+        try removeFile(partial)
+        let target = try openFile(partial, [.writeOnly, .create, .exclusive], mode: 0o600)
+        let raw = target.raw
+        do {
+            try await global.connect { client in
+                try await client.exportSnapshot(snapshot) { [file] in try await Self.write($0, to: raw, of: file) }
+            }
+            try check("fsync", partial) { fsync(raw) }
+            try publish(partial)
+            try syncFolder(parentFolder(file))
+        } catch {
+            try removeFile(partial)
+            throw error
+        }
+        try global.printed.object(["file": file], name: file)
+        return 0
+    }
+
+    private var taken: CoveyError {
+        CoveyError(.conflict, "\(file) already exists", remedy: "choose another file, or use --replace")
+    }
+
+    /// Gives the whole file its name, which somebody else may have taken meanwhile.
+    private func publish(_ partial: String) throws {
+        if !replace {
+            if link(partial, file) == 0 { return try removeFile(partial) }
+            if errno == EEXIST { throw taken }
+            // Not every file system gives a file two names.
+        }
+        try check("rename", file) { rename(partial, file) }
+    }
+
+    private static func write(_ bytes: [UInt8], to descriptor: Int32, of file: String) async throws {
+        do {
+            try await BlockingPool("covey-file").run { () throws in try writeAll(descriptor, bytes) }
+        } catch let error as SystemError where error.isErrno(ENOSPC) || error.isErrno(EDQUOT) {
+            throw CoveyError(
+                .exhausted, "no space left for \(file)", remedy: "free up space, or write to another file system")
+        }
+    }
+}
+
+/// `covey snapshot import`.
+struct SnapshotImportCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "import", abstract: "Import a snapshot from a file written by covey snapshot export.",
+        discussion: """
+            The file determines what runs in VMs restored from it. Import only files that you trust.
+
+            Example: covey snapshot import web.snapshot
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "Stack file, or - for standard input.", completion: .file())
+    var file: String
+
+    @Argument(help: "Snapshot name (default: its original name).")
+    var name: String?
+
+    func perform() async throws -> Int32 {
+        let bytes = try input()
+        return try await global.connect { client in
+            let (snapshot, obstacle) = try await client.importSnapshot(as: name, bytes: bytes)
+            try global.printed.mutated(snapshot, name: snapshot.metadata.name)
+            if let obstacle, !global.quiet {
+                Standard.error(
+                    """
+                    covey: the snapshot's memory cannot be restored on this node: \(obstacle.message)
+                    covey: boot from its disk with covey snapshot restore --cold \(snapshot.metadata.name) --as VM
+
+                    """)
+            }
+            return 0
+        }
+    }
+
+    /// What waits for the next bytes; nil at their end.
+    private func input() throws -> @Sendable () async throws -> [UInt8]? {
+        guard file == "-" else {
+            let sent = try SentFile(file, remedy: "specify a file written by covey snapshot export")
+            return { try await sent.next() }
+        }
+        guard !Standard.isTerminal(STDIN_FILENO) else {
+            throw ValidationError("cannot read a snapshot from a terminal: specify a file, or redirect the input")
+        }
+        let streams = try StandardStreams()
+        return { try await streams.read() }
+    }
+}

@@ -1,0 +1,127 @@
+internal import ArgumentParser
+internal import CoveyModel
+internal import CoveyStacks
+internal import CoveySystem
+internal import FoundationEssentials
+internal import Glibc
+
+/// `covey apply`.
+struct ApplyCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "apply", abstract: "Create or update networks, volumes, images and VMs from a stack file.",
+        discussion: """
+            Missing resources are created and differing ones are updated. Settings that the file omits are left \
+            unchanged. After a failure, run the command again to continue.
+
+              stack: shop
+              networks:
+                front: { egress: closed }
+              volumes:
+                data: { size: 1G }
+              machines:
+                db:
+                  image: debian
+                  networks: [front]
+                  volumes: ["data:/var/lib/db"]
+                web:
+                  image: debian
+                  networks: [front]
+                  ports: ["8080:80"]
+                  after: [db]
+
+            Example: covey apply -f stack.yaml --dry-run
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(name: .shortAndLong, help: "Stack file, or - for standard input.")
+    var file: String?
+
+    @Flag(name: .customLong("dry-run"), help: "Print the plan without applying it.")
+    var dryRun = false
+
+    @Flag(help: "Delete this stack's VMs and networks that the file no longer declares. Volumes are kept.")
+    var prune = false
+
+    @Flag(help: "Recreate a VM if a key cannot be changed in place. Its root disk is lost.")
+    var replace = false
+
+    @Flag(help: "Print the JSON Schema for stack files.")
+    var schema = false
+
+    func validate() throws {
+        if schema == (file != nil) { throw ValidationError("specify either -f FILE or --schema") }
+    }
+
+    func perform() async throws -> Int32 {
+        guard let file else {
+            let encoder = JSONEncoder()
+            encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
+            Standard.output(String(decoding: try encoder.encode(StackSchema.value), as: UTF8.self) + "\n")
+            return 0
+        }
+        let declared = try StackFile.read(try await ApplyCommand.text(of: file), path: file == "-" ? "stdin" : file)
+        let stack = try await BlockingPool("covey-stack").run { try StackInputs(file: file).resolve(declared) }
+        return try await global.connect { client in
+            let plan = try StackPlan(
+                stack, there: try await StackApplication.present(client),
+                StackPlan.Permissions(prunes: prune, replaces: replace))
+            let columns: [Column<PlannedStep>] = [
+                Column("ACTION") { $0.action }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
+                Column("WHAT") { $0.fields.isEmpty ? "-" : $0.fields.map(\.text).joined(separator: "; ") },
+            ]
+            let application = StackApplication(stack: stack.name, client: client, quiet: global.quiet)
+            for step in plan.steps {
+                let waiting = try await application.carryOut(step, dryRun: dryRun)
+                if waiting.isEmpty || global.quiet { continue }
+                let fields = waiting.map(\.field).joined(separator: ", ")
+                Standard.error("note: \(fields) of \(step.resource.name) will change at its next start\n")
+            }
+            try global.printed.list(plan.steps.map { PlannedStep($0) }, columns) { "\($0.kind)/\($0.name)" }
+            return 0
+        }
+    }
+
+    private static func text(of file: String) async throws -> String {
+        let bytes = try await BlockingPool("covey-stack").run { () throws -> [UInt8] in
+            do {
+                return try readFile(file == "-" ? "/dev/stdin" : file, limit: 4 << 20)
+            } catch let error as SystemError where error.isErrno(ENOENT) {
+                throw CoveyError(
+                    .notFound, "file \(file) does not exist", remedy: "specify a stack file, or - for standard input")
+            }
+        }
+        return try InputText.decode(bytes, path: file)
+    }
+}
+
+/// A step as it is printed.
+struct PlannedStep: Encodable {
+    struct Field: Encodable {
+        let name: String
+        let from: String?
+        let to: String
+
+        var text: String { "\(name): \(from ?? "none") -> \(to)" }
+    }
+
+    let action: String
+    let kind: String
+    let name: String
+    let fields: [Field]
+
+    init(_ step: StackStep) {
+        action = step.action.rawValue
+        kind = step.resource.kind.singular
+        name = step.resource.name
+        fields = step.differences.map { difference in
+            // Env files usually hold secrets.
+            let hidesValues = difference.field == "env" && step.resource.fields["envFile"] != nil
+            func shown(_ value: StackValue) -> String {
+                guard hidesValues, case .map(let pairs) = value else { return value.shown }
+                return StackValue.list(pairs.keys.sorted()).shown
+            }
+            return Field(name: difference.field, from: difference.from.map(shown), to: shown(difference.to))
+        }
+    }
+}

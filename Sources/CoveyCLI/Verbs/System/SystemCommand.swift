@@ -1,0 +1,40 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey system`.
+struct SystemCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "system", abstract: "Manage this node and its state.", discussion: "Example: covey system df",
+        subcommands: [
+            SystemDiskCommand.self, SystemBackupCommand.self, SystemRestoreCommand.self, SystemMoveCommand.self,
+            SystemUninstallCommand.self, SystemLogLevelCommand.self,
+            SystemBundleCommand.self, SystemShutdownCommand.self,
+        ])
+}
+
+/// `covey system df`.
+struct SystemDiskCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "df", abstract: "Show the node's disk usage.",
+        discussion: """
+            RECLAIMABLE is space used by unused resources. Free images and blobs with `covey image prune --all`. \
+            Delete unused kernels, unattached volumes and stopped VMs with their rm commands.
+
+            Example: covey system df
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let columns: [Column<DiskUsage>] = [
+                Column("KIND") { $0.kind.rawValue }, Column("COUNT") { String($0.count) },
+                Column("SIZE") { $0.size.rounded }, Column("ALLOCATED") { $0.allocated.rounded },
+                Column("RECLAIMABLE") { $0.reclaimable.rounded },
+            ]
+            try global.printed.list(try await client.diskUsage(), columns) { $0.kind.rawValue }
+            return 0
+        }
+    }
+}

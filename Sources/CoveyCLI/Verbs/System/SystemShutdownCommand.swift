@@ -1,0 +1,48 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveySystem
+
+/// `covey system shutdown`.
+struct SystemShutdownCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "shutdown", abstract: "Stop all VMs before a host shutdown.",
+        discussion: """
+            All VMs are shut down in parallel, and killed shortly before the deadline. They start again after the host \
+            boots, unless their --on-host-shutdown is stay-down. covey-machines.service runs this command at every \
+            host shutdown. If the host does not shut down, use --cancel to start them again.
+
+            Example: covey system shutdown --deadline 60s
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Time limit for the whole shutdown (default: 80s).")
+    var deadline: DurationArgument?
+
+    @Flag(help: "Start the VMs that a shutdown stopped.")
+    var cancel = false
+
+    func validate() throws {
+        if cancel && deadline != nil { throw ValidationError("--cancel cannot be used with --deadline") }
+    }
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let ends = try await client.shutDownHost(within: deadline?.duration, cancel: cancel)
+            let columns: [Column<MachineShutdown>] = [
+                Column("NAME") { $0.name },
+                Column("STATE") {
+                    cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
+                },
+            ]
+            try global.printed.list(ends, columns) { $0.name }
+            let left = ends.filter { !$0.isDone }.map(\.name)
+            guard !left.isEmpty else { return 0 }
+            throw CoveyError(
+                .deadline,
+                "\(left.count == 1 ? "1 VM has" : "\(left.count) VMs have") not stopped in time: "
+                    + left.joined(separator: ", "), remedy: "they will be killed when the host shuts down")
+        }
+    }
+}

@@ -1,0 +1,64 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey workspace close`.
+struct WorkspaceCloseCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "close", abstract: "Close a workspace and delete its VM.",
+        discussion: """
+            Fails if the VM has work that was not pulled, unless -f is given. Pulled branches are kept, and pulled \
+            commits that are on no branch are kept under refs/covey-closed.
+
+            Example: covey workspace close app
+            """)
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var chosen: WorkspaceOptions
+    @OptionGroup var limit: WorkspaceLimit
+
+    @Flag(name: .shortAndLong, help: "Close even if work has not been pulled or cannot be checked.")
+    var force = false
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
+                if session.workspace.machine != nil, !force { try await requirePulled(session) }
+                if let id = session.workspace.machineID {
+                    let asked = try await client.deleteMachine(id, force: true)
+                    try await client.finishShowing(asked.operation, quiet: global.quiet)
+                } else {
+                    note("vm \(session.workspace.name) was already deleted")
+                }
+                for part in try await session.parts() {
+                    try await WorkspaceRemains(part: part).settle(session.workspace.machineID) { note($0) }
+                }
+                try global.printed.mutated(session.workspace, name: session.workspace.name)
+                return 0
+            }
+        }
+    }
+
+    private func requirePulled(_ session: WorkspaceSession) async throws {
+        guard session.workspace.phase == .running else {
+            let name = session.workspace.machine ?? session.workspace.name
+            throw CoveyError(
+                .conflict,
+                "vm \(name) is \(session.workspace.phase?.rawValue ?? "gone"), so it cannot be checked for "
+                    + "unpulled work",
+                remedy: "start it (covey vm start \(name)), or discard its work: covey workspace close -f")
+        }
+        let works = try await session.read(most: limit.maxSize)
+        var unpulled: [String] = []
+        for work in works { unpulled += try await work.unpulled() }
+        guard unpulled.isEmpty else {
+            throw CoveyError(
+                .conflict,
+                "workspace \(session.workspace.name) has work that was not pulled: \(unpulled.joined(separator: ", "))",
+                remedy: works.allSatisfy(\.inner.isEmpty)
+                    ? "pull it (covey workspace pull), or discard it: covey workspace close -f"
+                    : "repositories created in the VM are not pulled: copy them out (covey cp) and delete "
+                        + "them in the VM, or discard them: covey workspace close -f")
+        }
+    }
+}

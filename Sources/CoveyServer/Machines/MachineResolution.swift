@@ -1,0 +1,240 @@
+internal import CoveyModel
+internal import CoveyStore
+
+/// Finds the image and the kernel that a request means.
+struct MachineResolution: Sendable {
+    private static let builtIn = "busybox"
+
+    let context: ServiceContext
+    /// Whether nothing is made: what would be made or fetched before the machine is passed over.
+    let dryRun: Bool
+
+    init(_ context: ServiceContext, dryRun: Bool = false) {
+        self.context = context
+        self.dryRun = dryRun
+    }
+
+    /// The spec that a request means. The built-in image is asked for where it is not there yet.
+    func resolve(_ request: MachineRequest, tenant: Tenant, requestID: String) async throws -> MachineSpec {
+        var spec = try context.validation.spec(request)
+        let shares = try shares(request.shares)
+        let facts = try await facts()
+        try context.validation.check(driver: spec.driver, accel: spec.accel, facts: facts?.drivers ?? [])
+        let (image, kernel) = try await parts(request, tenant: tenant, requestID: requestID)
+        if let image {
+            try await checkPlace(image)
+            try context.validation.check(disk: request.disk, image: image)
+            try check(image.spec.architecture, of: ResourceReference("image", image.metadata.name))
+        }
+        if let kernel { try check(kernel.spec.architecture, of: ResourceReference("kernel", kernel.metadata.name)) }
+        if spec.health == nil, let image {
+            spec.health = image.status.configuration.healthCheck.map { HealthCheck($0) }
+            if let change = request.imageHealth { spec.health = try change.applied(to: spec.health) }
+        }
+        spec.networks = try await networks(request, tenant: tenant)
+        try await checkFree(spec.ports)
+        spec.volumes = try await volumes(spec.volumes, tenant: tenant)
+        spec.shares = shares
+        spec.imageID = image?.metadata.id
+        spec.kernelID = kernel?.metadata.id
+        return spec
+    }
+
+    /// The image and the kernel of a request; only a dry run goes without.
+    private func parts(
+        _ request: MachineRequest, tenant: Tenant, requestID: String
+    ) async throws -> (image: Image?, kernel: Kernel?) {
+        // An entry of a catalog brings its kernel; of all else nothing is made before there is a kernel.
+        let pull = CatalogPull(context)
+        if let entry = pull.entry(named: request.image) {
+            let image = try await obtainable(request.image, tenant: tenant, requestID: requestID)
+            guard image != nil || request.kernel != nil else { return (nil, nil) }
+            do {
+                return (image, try await kernel(request.kernel ?? image?.spec.kernel, tenant: tenant))
+            } catch let error as CoveyError where error.code == .notFound && image == nil {
+                // What the entry brings is fetched before.
+                guard try await pull.kernelName(of: entry) == request.kernel else { throw error }
+                return (nil, nil)
+            }
+        }
+        var name = request.kernel
+        if name == nil { name = try await kernelName(of: request.image, tenant: tenant) }
+        let found = try await kernel(name, tenant: tenant)
+        return (try await obtainable(request.image, tenant: tenant, requestID: requestID), found)
+    }
+
+    /// As ``image(_:tenant:requestID:)``; in a dry run nil for one that is made with the machine, or fetched before.
+    private func obtainable(_ name: String, tenant: Tenant, requestID: String) async throws -> Image? {
+        guard dryRun else { return try await image(name, tenant: tenant, requestID: requestID) }
+        if let found = try await present(name, tenant: tenant) { return found }
+        let isFetched = CatalogPull(context).entry(named: name) != nil || (try? ImageReference(name)) != nil
+        guard isFetched, !MachineResolution.isDebian(name) else { throw MachineResolution.missing(name) }
+        return nil
+    }
+
+    /// A name for a machine without one: the image's, and what tells it from others.
+    static func name(image: String, requestID: String) throws(CoveyError) -> String {
+        let last = image.split(separator: "/").last.map { String($0) } ?? image
+        let stem = last.split(whereSeparator: { $0 == ":" || $0 == "@" }).first.map { String($0) } ?? last
+        let letters = stem.lowercased().map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "-" }
+        let label = String(letters).drop { $0 == "-" }.prefix(40)
+        // FNV-1a: the same request gets the same name again.
+        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
+        for byte in requestID.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
+        let tail = String(hash & 0xFFFF_FFFF, radix: 36)
+        let name = "\(label.isEmpty ? "vm" : label)-\(tail)"
+        try Names.checkLabel(name, kind: "vm")
+        return name
+    }
+
+    private func facts() async throws -> NodeStatus? {
+        do {
+            return try await context.repositories.nodes.get(context.settings.node).status
+        } catch let error as CoveyError where error.code == .notFound {
+            // The agent has not looked at the host yet; it refuses by itself what cannot run.
+            return nil
+        }
+    }
+
+    /// The image that a name means; the built-in one and a catalog's are asked for where they are not there yet.
+    func image(_ name: String, tenant: Tenant, requestID: String) async throws -> Image {
+        if let image = try await present(name, tenant: tenant) { return image }
+        if name == MachineResolution.builtIn { return try await makeBuiltIn(tenant: tenant, requestID: requestID) }
+        let pull = CatalogPull(context)
+        guard let entry = pull.entry(named: name) else { throw MachineResolution.missing(name) }
+        return try await pull.image(
+            entry, tenant: tenant, name: name, labels: [:], requestID: "\(requestID)/image"
+        ).image
+    }
+
+    /// The image that a name means; nil where it is not there.
+    private func present(_ name: String, tenant: Tenant) async throws -> Image? {
+        let images = context.repositories.images
+        do { return try usable(try await images.get(tenant, name)) } catch let error as CoveyError
+            where error.code == .notFound
+        {
+            guard name != MachineResolution.builtIn, CatalogPull(context).entry(named: name) == nil else { return nil }
+            // `debian:bookworm` is also what `covey image build debian` made.
+            if let stem = name.split(separator: ":").first.map({ String($0) }), stem != name,
+                let twin = try await images.list(tenant).items.first(where: { $0.metadata.name == stem }),
+                case .debian(let suite, _) = twin.spec.source, name == "\(stem):\(suite)"
+            {
+                return try usable(twin)
+            }
+            guard let written = try? ImageReference(name).familiar, written != name else { return nil }
+            return try await images.list(tenant).items.first { $0.metadata.name == written }.map { try usable($0) }
+        }
+    }
+
+    private static func isDebian(_ name: String) -> Bool { name == "debian" || name.hasPrefix("debian:") }
+
+    private static func missing(_ name: String) -> CoveyError {
+        CoveyError.notFound(
+            "image", name,
+            remedy: isDebian(name) ? "build it: covey image build \(name)" : "pull it: covey image pull \(name)")
+    }
+
+    /// The kernel that an image is made for; nil where it says nothing or is not there yet.
+    private func kernelName(of image: String, tenant: Tenant) async throws -> String? {
+        do { return try await context.repositories.images.get(tenant, image).spec.kernel } catch let error as CoveyError
+            where error.code == .notFound || error.code == .conflict
+        { return nil }
+    }
+
+    private func usable(_ image: Image) throws -> Image {
+        let name = image.metadata.name
+        switch image.status.state {
+        case .ready, .pending, .building: return image
+        case .failed:
+            throw CoveyError(
+                .conflict, "image \(name) could not be created: \(image.status.lastError?.message ?? "unknown reason")",
+                remedy: "remove it (covey image rm \(name)) and build it again",
+                resource: ResourceReference("image", name))
+        case .deleting:
+            throw CoveyError(
+                .conflict, "image \(name) is being deleted", resource: ResourceReference("image", name))
+        }
+    }
+
+    private func makeBuiltIn(tenant: Tenant, requestID: String) async throws -> Image {
+        let images = context.repositories.images
+        do {
+            return try await images.create(
+                tenant, name: MachineResolution.builtIn,
+                spec: ImageSpec(source: .builtIn, architecture: context.settings.architecture),
+                node: context.settings.node, requestID: "\(requestID)/image"
+            ).image
+        } catch let error as CoveyError where error.code == .conflict {
+            // Another request made it at the same time.
+            return try usable(try await images.get(tenant, MachineResolution.builtIn))
+        }
+    }
+
+    private func kernel(_ name: String?, tenant: Tenant) async throws -> Kernel {
+        let kernels = context.repositories.kernels
+        guard let name else { return try await defaultKernel(tenant) }
+        do {
+            let kernel = try await kernels.get(tenant, name)
+            guard kernel.status.state.isUsable else {
+                throw CoveyError(
+                    .conflict, "kernel \(name) is \(kernel.status.state.rawValue)",
+                    remedy: "for details: covey kernel inspect \(name)", resource: ResourceReference("kernel", name))
+            }
+            guard kernel.isObtainable(on: context.settings.node) else {
+                throw CoveyError.elsewhere(
+                    "kernel", name, node: try await context.repositories.nodes.name(of: kernel.status.node))
+            }
+            return kernel
+        } catch let error as CoveyError where error.code == .notFound {
+            throw CoveyError.notFound(
+                "kernel", name,
+                remedy: "list kernels with covey kernel ls, or import one: covey kernel import debian")
+        }
+    }
+
+    /// The default, or where it was removed or failed, or only another node has it, the newest that can be used.
+    private func defaultKernel(_ tenant: Tenant) async throws -> Kernel {
+        let kernels = context.repositories.kernels
+        let node = context.settings.node
+        let standard = try await kernels.getDefault(tenant)
+        if let standard, standard.status.state.isUsable, standard.isObtainable(on: node) { return standard }
+        let all = try await kernels.list(tenant).items.filter { $0.isObtainable(on: node) }
+        let newest = all.filter { $0.status.state == .ready }.max { $0.metadata.createdAt < $1.metadata.createdAt }
+        guard let newest else {
+            if let standard, !standard.isObtainable(on: node) {
+                throw CoveyError.elsewhere(
+                    "kernel", standard.metadata.name,
+                    node: try await context.repositories.nodes.name(of: standard.status.node))
+            }
+            throw CoveyError(
+                .notFound, "there is no kernel to boot", remedy: "import one: covey kernel import debian",
+                resource: ResourceReference("kernel", "default"))
+        }
+        return newest
+    }
+
+    /// Errors: ``ErrorCode/conflict`` where only another node has it.
+    func checkPlace(_ image: Image) async throws {
+        guard !image.isObtainable(on: context.settings.node) else { return }
+        throw CoveyError.elsewhere(
+            "image", image.metadata.name, node: try await context.repositories.nodes.name(of: image.status.node))
+    }
+
+    private func check(_ architecture: Architecture, of resource: ResourceReference) throws {
+        guard architecture != context.settings.architecture else { return }
+        throw CoveyError(
+            .unsupported,
+            "\(resource) is for \(architecture.rawValue), but this node is \(context.settings.architecture.rawValue)",
+            resource: resource)
+    }
+}
+
+extension ArtifactState {
+    /// Whether a machine may be made from it; one that is being made is waited for by the node.
+    fileprivate var isUsable: Bool {
+        switch self {
+        case .ready, .pending, .building: true
+        case .failed, .deleting: false
+        }
+    }
+}

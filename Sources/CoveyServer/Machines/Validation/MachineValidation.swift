@@ -1,0 +1,215 @@
+package import CoveyModel
+
+/// Validates VM options. Create, update and snapshot import all use the same check of a spec.
+package struct MachineValidation: Sendable {
+    private static let leastMemory = ByteCount.mebibytes(64)
+    private static let mostMemory = ByteCount.gibibytes(1024)
+    private static let leastDisk = ByteCount.mebibytes(16)
+    private static let mostDisk = ByteCount.gibibytes(64 * 1024)
+    private static let longestStop: Int64 = 3_600_000
+    private static let longestDescription = 1024
+
+    private let defaults: MachineDefaults
+    private let limits: MachineLimits
+
+    /// Validation for a host.
+    package init(defaults: MachineDefaults, limits: MachineLimits) {
+        self.defaults = defaults
+        self.limits = limits
+    }
+
+    /// The spec that a request means, without image and kernel resolved.
+    ///
+    /// Errors: ``ErrorCode/invalid`` naming the field; ``ErrorCode/exhausted`` for more memory than the host has.
+    package func spec(_ request: MachineRequest) throws(CoveyError) -> MachineSpec {
+        if let name = request.name { try Names.checkLabel(name, kind: "vm") }
+        try Names.checkImage(request.image)
+        if let kernel = request.kernel { try Names.checkKernel(kernel) }
+        try check(labels: request.labels)
+        var spec = MachineSpec(request, cpus: defaults.cpus, memory: defaults.memory, accel: defaults.accel)
+        try check(spec)
+        if let ttl = request.ttl { try MachineLife.check(ttl, "--ttl") }
+        if request.networks == [], !request.ports.isEmpty {
+            throw CoveyError(
+                .invalid, "a VM without a network cannot publish ports", remedy: "omit --network none or --publish")
+        }
+        spec.volumes = spec.volumes.map {
+            VolumeMount(volume: $0.volume, path: Self.plain($0.path), readOnly: $0.readOnly)
+        }
+        spec.scratch = spec.scratch.map { ScratchDisk(size: $0.size, path: Self.plain($0.path)) }
+        return spec
+    }
+
+    /// Validates the values that an update sets, by putting them into a minimal spec.
+    ///
+    /// The VM's other values are not checked again: they may exceed the limits of the host that handles the call.
+    func check(_ change: MachineChange) throws(CoveyError) {
+        var spec = MachineSpec(image: "", memory: Self.leastMemory, disk: change.disk)
+        spec.volumes = change.attach
+        spec.networks = change.networks ?? []
+        change.assignValues(to: &spec)
+        try check(spec)
+        try check(labels: change.labels)
+    }
+
+    /// Validates every option of a spec.
+    ///
+    /// Errors: ``ErrorCode/invalid`` naming the field; ``ErrorCode/exhausted`` for more memory than the host has.
+    func check(_ spec: MachineSpec) throws(CoveyError) {
+        try check(cpus: spec.cpus)
+        try check(memory: spec.memory)
+        if let disk = spec.disk { try check(disk: disk) }
+        try check(volumes: spec.volumes, scratch: spec.scratch)
+        try check(shares: spec)
+        try check(environment: spec.environment)
+        try MachineFile.check(spec.files)
+        try ShellAccess.check(machineKeys: spec.sshKeys)
+        if let program = spec.program { try check(program) }
+        try check(ready: spec.readyProbe, in: spec)
+        try check(networks: spec.networks)
+        try PublishedPort.check(spec.ports)
+        try spec.egress?.check()
+        try spec.networkLimit?.check("--network-limit")
+        try spec.diskLimit?.check("--disk-limit")
+        try check(description: spec.description)
+        try check(stopTimeout: spec.stopTimeoutMilliseconds)
+        var mountPoints = spec.volumes.map(\.path) + spec.shares.map(\.path)
+        if let scratch = spec.scratch { mountPoints.append(scratch.path) }
+        try check(runtime: spec.runtime, taken: mountPoints)
+        try spec.health?.probe.check()
+        if let idle = spec.idleStop { try MachineLife.check(idle, "--idle-stop") }
+        if spec.removeWhenStopped, spec.protected {
+            throw CoveyError(
+                .invalid, "a VM cannot be both protected and removed when it stops", remedy: "omit --protect or --rm")
+        }
+        if spec.removeWhenStopped, spec.startAtBoot {
+            throw CoveyError(
+                .invalid, "a VM that is removed when it stops cannot start at boot",
+                remedy: "omit --rm or --start-at-boot")
+        }
+    }
+
+    private func check(description: String?) throws(CoveyError) {
+        guard let description else { return }
+        let isPlain = description.unicodeScalars.allSatisfy { $0.value >= 32 && $0.value != 127 || $0 == "\n" }
+        guard description.utf8.count <= MachineValidation.longestDescription, isPlain else {
+            throw CoveyError(
+                .invalid,
+                "the description is longer than \(MachineValidation.longestDescription) bytes or contains "
+                    + "control characters", remedy: "use a short plain text")
+        }
+    }
+
+    private func check(ready probe: Probe?, in spec: MachineSpec) throws(CoveyError) {
+        guard (spec.ready == .probe) == (probe != nil) else {
+            throw CoveyError(
+                .invalid, probe == nil ? "ready: probe requires ready_probe" : "ready_probe requires ready: probe")
+        }
+        try probe?.check()
+    }
+
+    /// Whether the image fits on the disk that was asked for.
+    package func check(disk: ByteCount?, image: Image) throws(CoveyError) {
+        guard let disk, let size = image.status.size, disk < size else { return }
+        throw CoveyError(
+            .invalid, "a disk of \(disk) is smaller than the image \(image.metadata.name) (\(size.rounded))",
+            remedy: "use --disk \(size) or more, or omit it")
+    }
+
+    /// Whether the host's drivers can do what is asked. `facts` is empty where nothing is known of them.
+    package func check(driver: DriverName?, accel: Accelerator, facts: [DriverFacts]) throws(CoveyError) {
+        // A machine that names none gets the first.
+        let wanted = driver.map { name in facts.filter { $0.driver == name } } ?? Array(facts.prefix(1))
+        guard !facts.isEmpty else { return }
+        guard let usable = wanted.first(where: \.available) else {
+            let name = driver?.rawValue ?? "the default driver"
+            let able = facts.filter(\.available).map { "--driver \($0.driver.rawValue)" }.joined(separator: ", ")
+            let reason = wanted.compactMap(\.reason).first ?? "this daemon does not include it"
+            throw CoveyError(
+                .unsupported, "\(name) cannot run VMs on this host: \(reason)",
+                remedy: driver == nil || driver == .qemu
+                    ? "install it: apt-get install qemu-system-x86"
+                    : "omit --driver, or use an available one: \(able.isEmpty ? "none" : able)")
+        }
+        guard accel != .auto, !usable.accelerators.isEmpty, !usable.accelerators.contains(accel) else { return }
+        throw CoveyError(
+            .unsupported, "accelerator \(accel.rawValue) cannot be used here: \(usable.reason ?? "it does not work")",
+            remedy: "use --accel auto")
+    }
+
+    /// Whether a program can be run at all.
+    package func check(_ program: Program) throws(CoveyError) {
+        guard let first = program.arguments.first, !first.isEmpty else {
+            throw CoveyError(.invalid, "no command to run", remedy: "specify it after --")
+        }
+        let size = program.arguments.reduce(0) { $0 + $1.utf8.count + 1 }
+        guard size <= 128 << 10, !program.arguments.contains(where: { $0.utf8.contains(0) }) else {
+            throw CoveyError(.invalid, "the command's arguments are longer than 128 KiB or contain a NUL byte")
+        }
+        try check(environment: program.environment)
+        try check(user: program.user, workingDirectory: program.workingDirectory)
+    }
+
+    /// Whether a stop may take so long.
+    package func check(stopTimeout milliseconds: Int64) throws(CoveyError) {
+        guard (0...MachineValidation.longestStop).contains(milliseconds) else {
+            throw CoveyError(.invalid, "a stop timeout of \(milliseconds) ms is out of range", remedy: "use 0s to 1h")
+        }
+    }
+
+    /// Whether labels can be stored and selected by.
+    package func check(labels: [String: String]) throws(CoveyError) {
+        guard labels.count <= 64 else {
+            throw CoveyError(.invalid, "too many labels (\(labels.count))", remedy: "use at most 64")
+        }
+        for (key, value) in labels.sorted(by: { $0.key < $1.key }) {
+            let valid =
+                (1...128).contains(key.utf8.count) && value.utf8.count <= 256
+                && key.utf8.allSatisfy { (33...126).contains($0) && $0 != 61 && $0 != 44 }
+            guard valid else {
+                throw CoveyError(
+                    .invalid, "label \"\(key)\" is not valid",
+                    remedy: "use 1 to 128 printable characters without = and , and a value of at most 256 bytes")
+            }
+        }
+    }
+
+    private func check(cpus: Int) throws(CoveyError) {
+        guard (1...max(limits.cpus, 1)).contains(cpus) else {
+            throw CoveyError(
+                .invalid, "\(cpus) CPUs are out of range: the host has \(limits.cpus)",
+                remedy: "use --cpus 1 to \(limits.cpus)")
+        }
+    }
+
+    private func check(memory: ByteCount) throws(CoveyError) {
+        guard memory >= MachineValidation.leastMemory, memory <= MachineValidation.mostMemory else {
+            throw CoveyError(
+                .invalid, "memory of \(memory) is out of range",
+                remedy: memory.missingUnitHint ?? "use --memory 64M to 1T")
+        }
+        guard memory <= limits.memory else {
+            throw CoveyError(
+                .exhausted, "memory of \(memory) is more than the host's \(limits.memory.rounded)",
+                remedy: "use less --memory")
+        }
+    }
+
+    private func check(disk: ByteCount) throws(CoveyError) {
+        guard disk >= MachineValidation.leastDisk, disk <= MachineValidation.mostDisk else {
+            throw CoveyError(
+                .invalid, "a disk of \(disk) is out of range", remedy: disk.missingUnitHint ?? "use --disk 16M to 64T")
+        }
+    }
+
+    func check(environment: [String: String]) throws(CoveyError) {
+        let size = environment.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count + 2 }
+        guard size <= 128 << 10 else { throw CoveyError(.invalid, "the environment is longer than 128 KiB") }
+        for (key, value) in environment.sorted(by: { $0.key < $1.key }) {
+            guard !key.isEmpty, !key.contains("="), !key.utf8.contains(0), !value.utf8.contains(0) else {
+                throw CoveyError(
+                    .invalid, "environment variable \"\(key)\" is not valid", remedy: "write it as NAME=VALUE")
+            }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+package import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+package import GRPCCore
+
+/// `covey.v1.Pools`.
+package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
+    private let context: ServiceContext
+
+    /// The service over what all stand on.
+    package init(_ context: ServiceContext) { self.context = context }
+
+    package func create(
+        request: Covey_V1_CreatePoolRequest, context call: ServerContext
+    ) async throws -> Covey_V1_Pool {
+        try context.validation.check(labels: request.labels)
+        let tenant = try Tenant(named: request.tenant)
+        guard !request.snapshot.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
+        let snapshot = try await context.repositories.snapshots.get(tenant, request.snapshot)
+        let spec = try PoolSpec(
+            snapshot: snapshot.metadata.id, snapshotName: snapshot.metadata.name,
+            size: try Int(wire: request.size, "size"))
+        return Covey_V1_Pool(
+            try await context.repositories.pools.create(
+                tenant, name: request.name, labels: request.labels, spec: spec,
+                requestID: context.requestID(request.requestID)))
+    }
+
+    package func get(request: Covey_V1_GetPoolRequest, context call: ServerContext) async throws -> Covey_V1_Pool {
+        Covey_V1_Pool(try await pool(request.tenant, request.name))
+    }
+
+    package func list(
+        request: Covey_V1_ListPoolsRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ListPoolsResponse {
+        let listing = try await context.repositories.pools.list(try Tenant(named: request.tenant))
+        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        var response = Covey_V1_ListPoolsResponse()
+        response.items = page.items.map { Covey_V1_Pool($0) }
+        response.nextPageToken = page.next
+        return response
+    }
+
+    package func resize(
+        request: Covey_V1_ResizePoolRequest, context call: ServerContext
+    ) async throws -> Covey_V1_Pool {
+        let pool = try await pool(request.tenant, request.name)
+        return Covey_V1_Pool(
+            try await context.repositories.pools.resize(
+                pool.metadata.id, to: try Int(wire: request.size, "size"),
+                requestID: context.requestID(request.requestID)))
+    }
+
+    package func delete(
+        request: Covey_V1_DeletePoolRequest, context call: ServerContext
+    ) async throws -> Covey_V1_DeletePoolResponse {
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a pool") }
+        try await context.repositories.pools.remove(
+            try Tenant(named: request.tenant), request.name, requestID: context.requestID(request.requestID))
+        return Covey_V1_DeletePoolResponse()
+    }
+
+    package func take(
+        request: Covey_V1_TakeFromPoolRequest, context call: ServerContext
+    ) async throws -> Covey_V1_VirtualMachineMutation {
+        let pool = try await pool(request.tenant, request.name)
+        let requestID = context.requestID(request.requestID)
+        let name =
+            request.hasNewName
+            ? request.newName : try MachineResolution.name(image: pool.metadata.name, requestID: requestID)
+        var boot: String?
+        if let node = pool.status.node { boot = try await context.repositories.nodes.get(node).status.bootID }
+        let taken = try await context.repositories.pools.take(
+            pool, as: name, removeWhenStopped: request.removeWhenStopped, boot: boot, requestID: requestID)
+        let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
+        if let taken {
+            made = taken
+        } else {
+            let snapshot = try await context.repositories.snapshots.get(pool.spec.snapshot)
+            var content = try await context.repositories.content(of: snapshot)
+            content.removeWhenStopped = request.removeWhenStopped
+            made = try await context.repositories.machines.create(
+                try Tenant(named: request.tenant), name: name, spec: content,
+                node: snapshot.status.node ?? context.settings.node, requestID: requestID)
+        }
+        try await count(isHit: taken != nil, pool.metadata.id)
+        var answer = Covey_V1_VirtualMachineMutation()
+        answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
+        answer.operation = Covey_V1_Operation(made.operation)
+        return answer
+    }
+
+    /// Counts who took a machine, which also tells the pool's node that one more is wanted.
+    private func count(isHit: Bool, _ pool: PoolID) async throws {
+        do {
+            try await context.repositories.pools.updateStatus(pool) { status in
+                if isHit { status.hits += 1 } else { status.waits += 1 }
+            }
+        } catch let error as CoveyError where error.code == .notFound {
+            // Removed meanwhile; the machine is the caller's.
+        }
+    }
+
+    private func pool(_ tenant: String, _ name: String) async throws -> Pool {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a pool") }
+        return try await context.repositories.pools.get(try Tenant(named: tenant), name)
+    }
+}
