@@ -176,11 +176,16 @@ package struct Machines: Sendable {
         }
     }
 
-    /// The machines of a node: changes of what is wanted, not of what was seen.
+    /// The VMs of a node, and changes of their specs. A VM that is rebound to another node counts as removed.
     package func watch(node: NodeID) -> ChangeStream<VirtualMachine> {
         let follower = Follower<VirtualMachine>(
             store: core.store, prefix: KeySpace.bindings(node), list: { try await list(node: node) },
-            identify: { KeySpace.boundMachine($0) }, read: { try await get($0) })
+            identify: { KeySpace.boundMachine($0) },
+            read: { id in
+                do { return try await writer(for: id, on: node).load() } catch is MachineRebound {
+                    throw CoveyError.notFound("vm", id.description)
+                }
+            })
         return ChangeStream { try await follower.next() }
     }
 

@@ -4,7 +4,7 @@ internal import Synchronization
 /// What all repositories of one store share.
 struct RepositoryCore: Sendable {
     /// The store.
-    let store: any Store
+    var store: any Store
     /// Makes ids.
     let ids: IdentifierSource
     /// The wall clock.

@@ -1,0 +1,78 @@
+package import CoveyModel
+
+/// Writes everything that a node stores about one VM.
+///
+/// Each transaction compares that the VM is still bound to the node. If it is not, nothing is written and the call
+/// throws ``MachineRebound``. Events are part of the transaction that causes them.
+package struct MachineWriter: Sendable {
+    private let id: MachineID
+    private let node: NodeID
+    private let unfenced: RepositoryCore
+    private let core: RepositoryCore
+
+    fileprivate init(_ id: MachineID, on node: NodeID, _ core: RepositoryCore) {
+        self.id = id
+        self.node = node
+        unfenced = core
+        var fenced = core
+        fenced.store = BoundStore(base: core.store, machine: id, node: node)
+        self.core = fenced
+    }
+
+    /// Operations, fenced by this VM's binding.
+    package var operations: Operations { Operations(core) }
+    /// Snapshots, fenced by this VM's binding.
+    package var snapshots: Snapshots { Snapshots(core) }
+    /// Volumes, fenced by this VM's binding.
+    package var volumes: Volumes { Volumes(core) }
+    /// Runs, fenced by this VM's binding.
+    package var runs: Runs { Runs(core) }
+
+    /// The VM's record. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``, ``MachineRebound``.
+    package func load() async throws -> VirtualMachine {
+        let table = Machines(core).table
+        guard let tenant = try await table.owner(id) else { throw CoveyError.notFound(table.noun, id.description) }
+        let (loaded, others) = try await table.load(tenant, id, with: [KeySpace.binding(node, id)])
+        guard others[0] != nil else { throw MachineRebound(machine: id, node: node) }
+        return loaded.resource
+    }
+
+    /// The VM's uid slot on the node.
+    package func uidSlot() async throws -> Int { try await Machines(core).uidSlot(id) }
+
+    /// Changes the status. `change` must be idempotent: it may be called several times.
+    @discardableResult
+    package func updateStatus(_ change: @Sendable (inout MachineStatus) throws -> Void) async throws -> VirtualMachine {
+        try await Machines(core).updateStatus(id, change: change)
+    }
+
+    /// Changes the spec. `change` may be called several times.
+    package func updateSpec(_ change: @Sendable (inout MachineSpec) throws -> Void) async throws {
+        _ = try await Machines(core).updateSpec(id, change: change)
+    }
+
+    /// Creates a copy of this VM on the same node; idempotent for one request and name.
+    package func createCopy(
+        of source: VirtualMachine, named name: String, for request: ForkRequest
+    ) async throws -> (machine: VirtualMachine, operation: Operation) {
+        try await Machines(core).create(
+            try Tenant(source.metadata.tenant), name: name, labels: source.metadata.copiedLabels,
+            spec: MachineSpec.fork(of: source, request), node: node, requestID: "fork-\(request.template)-\(name)")
+    }
+
+    /// Finishes and removes the node's record of a run; idempotent.
+    ///
+    /// This write alone is not fenced: the key belongs to the node, which must be able to clean up after losing the VM.
+    package func removeRun(_ generation: Int64) async throws {
+        try await Runs(unfenced).finish(node, id, generation: generation)
+        try await Runs(unfenced).forget(node, id, generation: generation)
+    }
+
+    /// Removes the VM's record; idempotent.
+    package func remove() async throws { try await Machines(core).remove(id) }
+}
+
+extension Machines {
+    /// The writer that `node` uses for a VM.
+    package func writer(for id: MachineID, on node: NodeID) -> MachineWriter { MachineWriter(id, on: node, core) }
+}
