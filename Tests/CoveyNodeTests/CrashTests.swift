@@ -292,11 +292,13 @@ func failOnce(at point: String) -> FaultPoints {
         }
     }
 
-    @Test("agents killed at random instants during twenty creations and deletions converge, and nothing runs twice")
-    func random() async throws {
+    @Test(
+        "agents killed at random instants during twenty creations and deletions converge, and nothing runs twice",
+        arguments: [TestSeed.value])
+    func random(seed: UInt64) async throws {
         try await Rig.with { rig in
             try rig.start()
-            var generator = SystemRandomNumberGenerator()
+            var generator = SeededGenerator(seed: seed)
             var machines: [MachineID] = []
             for number in 0..<20 {
                 machines.append(try await rig.create("m\(number)").machine.metadata.id)

@@ -19,7 +19,7 @@ package struct QueueWorkload: Sendable {
     package var seed: UInt64
 
     /// A workload; print its seed where a check fails.
-    package init(seed: UInt64 = .random(in: .min ... .max)) { self.seed = seed }
+    package init(seed: UInt64 = TestSeed.value) { self.seed = seed }
 
     private struct Death: Error {}
 

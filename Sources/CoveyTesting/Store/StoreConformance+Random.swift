@@ -5,7 +5,7 @@ extension StoreConformance {
     static let random: [Check] =
         (0..<6).map { index in
             Check("random history \(index) reads as the model says") { store in
-                let seed = index < 3 ? UInt64(index) : UInt64.random(in: .min ... .max)
+                let seed = index < 3 ? UInt64(index) : TestSeed.value &+ UInt64(index - 3)
                 do { try await history(store, seed: seed) } catch {
                     throw ExpectationFailure(description: "seed \(seed): \(error)")
                 }

@@ -16,7 +16,7 @@ package struct StoreWorkload: Sendable {
     package var seed: UInt64
 
     /// A workload; print its seed where a check fails.
-    package init(seed: UInt64 = .random(in: .min ... .max)) { self.seed = seed }
+    package init(seed: UInt64 = TestSeed.value) { self.seed = seed }
 
     /// Works until the body returns, then checks what was seen. The store has to serve again by then.
     ///
