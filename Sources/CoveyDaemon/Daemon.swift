@@ -114,7 +114,7 @@ package struct Daemon: Sendable {
         let machineHost = MachineHost(
             node: identity.node, instance: identity.instance, layout: paths.layout, repositories: repositories,
             drivers: drivers, supervisor: guardClient,
-            memories: ProcessMemoryKeeper(guardClient, user: MachineHost.keeper(identity.instance), pool: pool),
+            memories: ProcessMemoryKeeper(guardClient, user: identity.instance.memoryKeeperUser, pool: pool),
             images: ImageStore(root: paths.images, layers: layers, mirror: settings.imageMirror),
             kernels: KernelStore(root: paths.kernels, agent: paths.guestProgram, mirror: settings.imageMirror),
             disks: RootDisks(
@@ -138,14 +138,15 @@ package struct Daemon: Sendable {
                 try Examination.beforeStart(
                     .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
             })
-        try await machineHost.sweepSpool()
-        let access = RegistryAccess(folder: paths.credentials, settings: registries)
-        try await access.sweep(keeping: try await machineHost.awaitedAccess())
         let agent = NodeAgent(machineHost)
+        try await agent.spool.sweep()
+        let access = RegistryAccess(folder: paths.credentials, settings: registries)
+        try await access.sweep(keeping: try await repositories.images.awaitedAccess())
         let server = try APIServer(
             settings: serverSettings(identity, host), repositories: repositories,
             gateway: LocalGateway(
-                agent: agent, reactor: reactor, registries: access, layers: layers, networks: networking.host),
+                agent: agent, reactor: reactor, registries: access, layers: layers, networks: networking.host,
+                catalogs: machineHost.catalogs),
             ids: ids,
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])

@@ -22,7 +22,7 @@ extension LocalGateway {
         defer { seats.leave(visitor) }
         let first = seats.seat(visitor)
         try await output(.seat(first))
-        try await host.visits.during(id) { try await relay(id, query, visitor, first, updates, input, output) }
+        try await agent.visits.during(id) { try await relay(id, query, visitor, first, updates, input, output) }
     }
 
     private func relay(
@@ -69,12 +69,12 @@ extension LocalGateway {
     private func show(
         _ id: MachineID, _ query: ConsoleQuery, _ output: @escaping @Sendable (ConsoleOutput) async throws -> Void
     ) async throws {
-        let folder = host.layout.logs(id)
+        let folder = agent.node.layout.logs(id)
         guard try await untilThere(id, folder) else { return try await output(.caughtUp) }
         let watch = try FileWatch(folder: folder, reactor: reactor)
-        let path = host.layout.console(id)
+        let path = agent.node.layout.console(id)
         let reader = Guarded(ConsoleReader(path))
-        try await host.pool.run { try reader.use { try $0.skip(to: query.recent) } }
+        try await agent.node.pool.run { try reader.use { try $0.skip(to: query.recent) } }
         try await copyConsole(reader) { try await output(.data($0)) }
         try await output(.caughtUp)
         try await followConsole(id, reader, watch) { try await output(.data($0)) }
@@ -82,9 +82,9 @@ extension LocalGateway {
 
     /// Waits for the first start of a machine. Returns false where it ended before, or is gone.
     private func untilThere(_ id: MachineID, _ folder: String) async throws -> Bool {
-        if try await host.pool.run({ fileExists(folder) }) { return true }
-        for try await _ in host.repositories.machines.watch() {
-            if try await host.pool.run({ fileExists(folder) }) { return true }
+        if try await agent.node.pool.run({ fileExists(folder) }) { return true }
+        for try await _ in agent.repositories.machines.watch() {
+            if try await agent.node.pool.run({ fileExists(folder) }) { return true }
             do {
                 if try await hasEnded(id) { return false }
             } catch let error as CoveyError where error.code == .notFound {

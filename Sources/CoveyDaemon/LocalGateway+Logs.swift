@@ -71,11 +71,11 @@ extension LocalGateway {
 
     /// The generation of the run that follows one; nil where the machine has ended for good or is gone.
     private func nextRun(_ id: MachineID, after generation: Int64) async throws -> Int64? {
-        for try await _ in host.repositories.machines.watch() {
+        for try await _ in agent.repositories.machines.watch() {
             do {
-                let machine = try await host.repositories.machines.get(id)
+                let machine = try await agent.repositories.machines.get(id)
                 if machine.status.runGeneration > generation { return machine.status.runGeneration }
-                if machine.isOver(at: host.clock.now()) { return nil }
+                if machine.isOver(at: agent.node.clock.now()) { return nil }
             } catch let error as CoveyError where error.code == .notFound {
                 return nil
             }
@@ -90,9 +90,9 @@ extension LocalGateway {
             throw CoveyError(
                 .unsupported, "a console's log has no times", remedy: "leave --since out; --tail N bounds it")
         }
-        let folder = host.layout.logs(machine.metadata.id)
-        guard try await host.pool.run({ fileExists(folder) }) else { return }
-        let reader = Guarded(ConsoleReader(host.layout.console(machine.metadata.id)))
+        let folder = agent.node.layout.logs(machine.metadata.id)
+        guard try await agent.node.pool.run({ fileExists(folder) }) else { return }
+        let reader = Guarded(ConsoleReader(agent.node.layout.console(machine.metadata.id)))
         let watch = query.follow ? try FileWatch(folder: folder, reactor: reactor) : nil
         if let lines = query.tail {
             var tail = LogTail(lines: lines)
@@ -128,7 +128,7 @@ extension LocalGateway {
     /// What a console's log has that was not read yet.
     func copyConsole(_ reader: Guarded<ConsoleReader>, _ output: ([UInt8]) async throws -> Void) async throws {
         while true {
-            let bytes = try await host.pool.run { try reader.use { try $0.next() } }
+            let bytes = try await agent.node.pool.run { try reader.use { try $0.next() } }
             if bytes.isEmpty { return }
             try await output(bytes)
         }
@@ -136,13 +136,13 @@ extension LocalGateway {
 
     /// Whether a machine has ended for good; one that was never started has not.
     func hasEnded(_ id: MachineID) async throws -> Bool {
-        let machine = try await host.repositories.machines.get(id)
+        let machine = try await agent.repositories.machines.get(id)
         if machine.status.phase == .stopped, machine.status.runGeneration == 0 { return false }
-        return machine.isOver(at: host.clock.now())
+        return machine.isOver(at: agent.node.clock.now())
     }
 
     private func untilOver(_ id: MachineID) async throws {
-        for try await _ in host.repositories.machines.watch() {
+        for try await _ in agent.repositories.machines.watch() {
             do {
                 if try await hasEnded(id) { return }
             } catch let error as CoveyError where error.code == .notFound {

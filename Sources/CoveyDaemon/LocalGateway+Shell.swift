@@ -10,7 +10,7 @@ extension LocalGateway {
         output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws {
         try await check(node, machine)
-        try await host.visits.during(machine.metadata.id) {
+        try await agent.visits.during(machine.metadata.id) {
             try await serve(machine, access, id: id, input: input, output: output)
         }
     }
@@ -69,7 +69,7 @@ extension LocalGateway {
 
     /// Ends a connection whatever becomes of its caller's task.
     private func end(_ connection: ShellConnection) async {
-        let logger = host.logger
+        let logger = agent.node.logger
         await Task {
             do { try await connection.end() } catch {
                 logger.debug("an ssh server was not ended", metadata: ["error": "\(error)"])

@@ -21,8 +21,8 @@ extension LocalGateway {
         try await check(node)
         let digits = (0..<2).map { _ in String(UInt64.random(in: 1 << 60 ... .max), radix: 16) }
         let token = SpoolToken(token: digits.joined(), name: name)
-        let path = host.spoolPath("\(token)")
-        try await host.pool.run {
+        let path = agent.spool.path("\(token)")
+        try await agent.node.pool.run {
             try makeFolder(parentFolder(path))
             _ = try openFile(path, [.writeOnly, .create, .exclusive])
         }
@@ -32,7 +32,7 @@ extension LocalGateway {
     package func append(on node: NodeID, to spool: SpoolToken, _ part: SpoolPart, _ bytes: [UInt8]) async throws {
         try await check(node)
         let path = path(spool, part)
-        try await host.pool.run {
+        try await agent.node.pool.run {
             let file = try openFile(path, [.writeOnly, .append, .create])
             _ = try LocalGateway.checked(file.raw, path, spool, part, adding: Int64(bytes.count))
             do throws(SystemError) { try writeAll(file.raw, bytes) } catch {
@@ -49,7 +49,7 @@ extension LocalGateway {
     ) async throws {
         try await check(node)
         let path = path(spool, part)
-        try await host.pool.run {
+        try await agent.node.pool.run {
             let file = try openFile(path, [.writeOnly, .append, .create])
             let size = try LocalGateway.checked(file.raw, path, spool, part, adding: count)
             try CoveySystem.check("ftruncate", path) { ftruncate(file.raw, off_t(size)) }
@@ -58,7 +58,7 @@ extension LocalGateway {
 
     package func catalogEntries(on node: NodeID, of catalog: String?, insecure: Bool) async throws -> [CatalogEntry] {
         try await check(node)
-        return try await host.catalogs.entries(of: catalog, insecure: insecure)
+        return try await catalogs.entries(of: catalog, insecure: insecure)
     }
 
     /// A part's size with what is to be added. Errors: ``ErrorCode/exhausted`` above the limit.
@@ -76,7 +76,7 @@ extension LocalGateway {
     package func finishSpool(on node: NodeID, _ spool: SpoolToken) async throws {
         try await check(node)
         let paths = SpoolPart.allCases.map { path(spool, $0) }
-        try await host.pool.run {
+        try await agent.node.pool.run {
             for path in paths where fileExists(path) {
                 let file = try openFile(path, .readOnly)
                 try CoveySystem.check("fsync", path) { fsync(file.raw) }
@@ -86,14 +86,14 @@ extension LocalGateway {
 
     package func discardSpool(on node: NodeID, _ spool: SpoolToken) async throws {
         try await check(node)
-        let folder = host.spoolFolder("\(spool)")
-        try await host.pool.run { try removeTree(folder) }
+        let folder = agent.spool.directory("\(spool)")
+        try await agent.node.pool.run { try removeTree(folder) }
     }
 
     private func path(_ spool: SpoolToken, _ part: SpoolPart) -> String {
         switch part {
-        case .kernel, .image, .snapshot: host.spoolPath("\(spool)")
-        case .modules: host.spoolPath("\(spool)") + ".modules"
+        case .kernel, .image, .snapshot: agent.spool.path("\(spool)")
+        case .modules: agent.spool.path("\(spool)") + ".modules"
         }
     }
 }

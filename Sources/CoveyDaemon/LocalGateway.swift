@@ -1,4 +1,5 @@
 internal import CoveyGuestProtocol
+package import CoveyImages
 package import CoveyModel
 package import CoveyNetwork
 package import CoveyNode
@@ -15,12 +16,14 @@ package struct LocalGateway: NodeGateway {
     let registries: RegistryAccess
     let layers: RegistryImages
     let networks: any NetworkHost
+    let catalogs: any CatalogReader
 
     /// A gateway to an agent.
     package init(
         agent: NodeAgent, reactor: Reactor, registries: RegistryAccess, layers: RegistryImages,
-        networks: any NetworkHost = NoNetworks()
+        networks: any NetworkHost = NoNetworks(), catalogs: any CatalogReader
     ) {
+        self.catalogs = catalogs
         self.layers = layers
         self.networks = networks
         self.agent = agent
@@ -28,13 +31,12 @@ package struct LocalGateway: NodeGateway {
         self.registries = registries
     }
 
-    var host: MachineHost { agent.host }
-
     /// Errors: ``ErrorCode/unavailable`` naming the node, where it is another.
     func check(_ node: NodeID, _ machine: VirtualMachine? = nil) async throws {
-        guard node != host.node else { return }
+        guard node != agent.node.id else { return }
         let (there, here) = (
-            try await host.repositories.nodes.name(of: node), try await host.repositories.nodes.name(of: host.node)
+            try await agent.repositories.nodes.name(of: node),
+            try await agent.repositories.nodes.name(of: agent.node.id)
         )
         throw CoveyError(
             .unavailable,
@@ -58,7 +60,7 @@ package struct LocalGateway: NodeGateway {
         try await output(.started(command.id))
         if command.detach { return }
         // A program with a terminal is a session: it outlives the client, who comes back with attach.
-        try await host.visits.during(id) {
+        try await agent.visits.during(id) {
             try await relay(channel, input: input, hangUp: !command.program.terminal, skip: (0, 0), output: output)
         }
         try await agent.discard(id, exec: command.id)
@@ -97,7 +99,7 @@ package struct LocalGateway: NodeGateway {
             }
             return item
         }
-        try await host.visits.during(machine.metadata.id) {
+        try await agent.visits.during(machine.metadata.id) {
             try await relay(channel, input: ordered, hangUp: false, skip: skip, caughtUp: caughtUp, output: output)
         }
     }
@@ -108,7 +110,7 @@ package struct LocalGateway: NodeGateway {
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
         try await check(node, machine)
-        try await host.visits.during(machine.metadata.id) {
+        try await agent.visits.during(machine.metadata.id) {
             try await agent.stream(machine, purpose, input: input, output: output)
         }
     }
@@ -130,12 +132,12 @@ package struct LocalGateway: NodeGateway {
 
     package func usage(on node: NodeID, without: Set<ImageID>) async throws -> NodeUsage {
         try await check(node)
-        return try await host.usage(without: without)
+        return try await agent.storage.usage(without: without)
     }
 
     package func collectBlobs(on node: NodeID) async throws {
         try await check(node)
-        try await host.collectBlobs()
+        try await agent.storage.collectBlobs()
     }
 
     package func purge(on node: NodeID, leak id: String) async throws {
@@ -150,7 +152,7 @@ package struct LocalGateway: NodeGateway {
         try await check(node)
         let board = agent.progress
         let changes = board.changes()
-        let target = try await host.repositories.operations.get(operation).spec.targetID
+        let target = try await agent.repositories.operations.get(operation).spec.targetID
         var last: [OperationStage] = []
         for await _ in changes {
             let stages = board.stages(of: target)
@@ -160,7 +162,7 @@ package struct LocalGateway: NodeGateway {
             }
             if stages != last { try await output(stages) }
             last = stages
-            try await host.clock.sleep(.milliseconds(100))
+            try await agent.node.clock.sleep(.milliseconds(100))
         }
     }
 
@@ -170,7 +172,7 @@ package struct LocalGateway: NodeGateway {
         if redraws, channel.hasBegun, channel.exitCode == nil, size.rows > 1 {
             try await channel.resize(GuestTerminalSize(rows: size.rows - 1, columns: size.columns))
             // Programs read the size when they get to it: it has to be another one for a moment.
-            try await host.clock.sleep(.milliseconds(100))
+            try await agent.node.clock.sleep(.milliseconds(100))
         }
         try await channel.resize(size)
     }

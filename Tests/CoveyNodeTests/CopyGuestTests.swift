@@ -78,6 +78,30 @@ extension Rig {
         }
     }
 
+    @Test("a start fails at its deadline without disturbing the copy, and can be repeated", arguments: [false, true])
+    func deadline(hasVolume: Bool) async throws {
+        try await Rig.with { rig in
+            var settings = NodeSettings()
+            settings.copyWaitLimit = .milliseconds(20)
+            let agent = try rig.start(settings: settings)
+            let (data, creation) = try await rig.repositories.volumes.create(
+                .standard, name: "data", spec: VolumeSpec(size: .mebibytes(16)), node: rig.node, requestID: "data")
+            _ = try await rig.wait(creation)
+            let mount = VolumeMount(volume: "data", volumeID: data.metadata.id, path: "/data", readOnly: false)
+            let job = try await rig.finishedJob(volumes: hasVolume ? [mount] : [])
+            let created = try await rig.repositories.operations.latest(.createMachine, target: "\(job.metadata.id)")
+            _ = try await rig.wait(try #require(created))
+            let copy = try await OpenCopy(agent, job)
+            let start = try await rig.want(job.metadata.id, .startMachine) { $0.startRequest += 1 }
+            let error = try await rig.wait(try #require(start)).status.error
+            #expect(error?.code == .conflict && error?.message.contains("still in use by covey cp") == true)
+            try await copy.finish()
+            try await rig.want(job.metadata.id, .startMachine) { $0.startRequest += 1 }
+            try await rig.wait(job.metadata.id, "rerun") { $0?.status.runGeneration == 2 && $0?.status.exitCode == 3 }
+            #expect(rig.host.violations().isEmpty)
+        }
+    }
+
     @Test("deleting the VM fails the copy and leaves nothing")
     func delete() async throws {
         try await Rig.with { rig in

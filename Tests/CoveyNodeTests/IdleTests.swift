@@ -54,7 +54,7 @@ import Testing
             }
             await time.reach(.seconds(33))
             await time.clock.waitForSleeper(until: .seconds(44))
-            await agent.host.visits.during(id) {
+            await agent.visits.during(id) {
                 await time.reach(.seconds(44))
                 await time.clock.waitForSleeper(until: .seconds(55))
             }

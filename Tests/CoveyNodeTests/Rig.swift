@@ -1,6 +1,5 @@
 import CoveyGuestProtocol
 import CoveyModel
-import CoveyNode
 import CoveyStore
 import CoveySystem
 import CoveyTesting
@@ -9,6 +8,8 @@ import Foundation
 import Logging
 import Synchronization
 import Testing
+
+@testable import CoveyNode
 
 /// A simulated host with a store and a node agent that can be killed and started again.
 final class Rig: Sendable {
@@ -69,7 +70,8 @@ final class Rig: Sendable {
     func start(
         faults: FaultPoints = FaultPoints(), settings: NodeSettings = NodeSettings(), clock: NodeClock? = nil,
         drivers: [any VMMDriver]? = nil, memoryLeft: ByteCount? = nil,
-        preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in }
+        preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in },
+        hooks: @escaping @Sendable (MachineContext) -> [any MachineHook] = { _ in [] }
     ) throws -> NodeAgent {
         let artifacts = SimulatedArtifacts(host, tools: "\(folder)/tools")
         let clock =
@@ -91,7 +93,8 @@ final class Rig: Sendable {
                 logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), settings: settings,
                 bootID: host.bootID,
                 makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") },
-                memoryLeft: { memoryLeft }, preflight: preflight))
+                memoryLeft: { memoryLeft }, preflight: preflight),
+            extraHooks: hooks)
         let task = Task { try await made.run() }
         agent.withLock { $0 = (made, task) }
         return made

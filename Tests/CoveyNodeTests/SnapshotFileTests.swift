@@ -33,9 +33,9 @@ import Testing
     }
 
     private func file(_ rig: Rig, _ snapshot: Snapshot) async throws -> [UInt8] {
-        let host = try #require(rig.current).host
+        let transfer = try #require(rig.current).snapshotTransfer
         let bytes = Mutex<[UInt8]>([])
-        try await host.exportSnapshot(snapshot) { part in bytes.withLock { $0 += part } }
+        try await transfer.exportSnapshot(snapshot) { part in bytes.withLock { $0 += part } }
         return bytes.withLock { $0 }
     }
 
@@ -55,11 +55,11 @@ import Testing
     private func imported(
         _ rig: Rig, _ path: String, as name: String? = nil, obstacle: ErrorCode? = nil
     ) async throws -> Snapshot {
-        let host = try #require(rig.current).host
+        let transfer = try #require(rig.current).snapshotTransfer
         let machine = MachineSource(machine: Rig.ids.next(VirtualMachine.self), name: "web")
-        let snapshot = try await host.snapshotManifest(of: path).arrival(
+        let snapshot = try await transfer.snapshotManifest(of: path).arrival(
             Rig.ids.next(Snapshot.self), name: name, tenant: .standard, of: machine, on: rig.node)
-        let made = try await host.importSnapshot(snapshot, from: path)
+        let made = try await transfer.importSnapshot(snapshot, from: path)
         #expect(made.obstacle?.code == obstacle)
         return made.snapshot
     }

@@ -205,9 +205,9 @@ import Testing
     func hostTime() async throws {
         try await Rig.with { rig in
             var machine = try await rig.create("web").machine
-            #expect(MachineWorker.limit(machine) > .seconds(30))
+            #expect(machine.saveLimit > .seconds(30))
             machine.spec.hold = HostHold(boot: "this", grace: .seconds(75))
-            #expect(MachineWorker.limit(machine) == .seconds(25))
+            #expect(machine.saveLimit == .seconds(25))
         }
     }
 

@@ -7,7 +7,7 @@ package import CoveySystem
 package import CoveyVMM
 package import Logging
 
-/// All that a node's workers stand on.
+/// The adapters and settings that a ``NodeAgent`` is created with. It has no state and no behaviour.
 package struct MachineHost: Sendable {
     /// This node.
     package var node: NodeID
@@ -23,12 +23,6 @@ package struct MachineHost: Sendable {
     package var supervisor: any ProcessSupervisor
     /// Keeps the memory of templates.
     package var memories: any MemoryKeeper
-    /// Memory of snapshots that machines share which began with them.
-    let snapshotMemories = SnapshotMemories()
-    /// One at a time changes which files root disks stand on.
-    let layerTurns = Turns<Int>()
-    /// One at a time merges layers.
-    let mergeTurns = Turns<Int>()
     /// What the host has of memory for machines; nil where nobody knows.
     package var memoryLeft: @Sendable () throws -> ByteCount?
     /// Images on this node.
@@ -37,26 +31,12 @@ package struct MachineHost: Sendable {
     package var kernels: any KernelLibrary
     /// Catalogs of images and kernels.
     package var catalogs: any CatalogReader
-    /// Disks of machines that are being copied.
-    let loans = DiskLoans()
-    /// Guests that serve `covey cp` for stopped VMs.
-    let copyGuests = CopyGuests()
-    /// Templates of snapshots that are being exported.
-    let exports = Turns<TemplateID>()
-    /// Snapshots that are being imported.
-    let imports = Turns<SnapshotID>()
-    /// What other nodes made and this one makes again.
-    let copies = ArtifactCopies()
-    /// Who uses machines.
-    package let visits = MachineVisits()
     /// The host's boot, as `/proc/sys/kernel/random/boot_id` names it; empty where nobody knows.
     package var bootID: String
     /// Root disks.
     package var disks: any MachineDiskStore
     /// Volumes on this node.
     package var volumes: any VolumeLibrary
-    /// Which of them are being copied.
-    package let volumeGate = VolumeGate()
     /// Serves folders of this node to machines.
     package var folders: any FolderServer
     /// Reaches guest agents.
@@ -127,24 +107,6 @@ package struct MachineHost: Sendable {
         self.preflight = preflight
     }
 
-    /// The driver of a name, or the default. Errors: ``ErrorCode/unsupported``.
-    func driver(_ name: DriverName?) throws -> any VMMDriver {
-        if let driver = drivers.first(where: { name == nil || $0.name == name }) { return driver }
-        throw CoveyError(
-            .unsupported, "this daemon has no driver \(name?.rawValue ?? "at all")",
-            remedy: "covey doctor lists the drivers")
-    }
-
-    /// The uid and gid that the VMM of a slot runs as: 65,536 for each instance, far above those of people.
-    func user(slot: Int) -> UInt32 { Self.user(slot: slot, of: instance) }
-
-    private static func user(slot: Int, of instance: InstanceID) -> UInt32 {
-        let number = UInt32(instance.description, radix: 16) ?? 0
-        return 0x6000_0000 + (number % 8192) * 65536 + UInt32(slot % 65536)
-    }
-
-    /// Whoever keeps memory that no VMM has: the last user of an instance, which no machine gets before 65,535 others.
-    package static func keeper(_ instance: InstanceID) -> UInt32 { user(slot: 65535, of: instance) }
 }
 
 /// What a start needs of its host.
@@ -163,6 +125,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var backoff = Backoff()
     /// How long a guest agent may take to answer after a start.
     package var readyLimit: Duration = .seconds(180)
+    /// How long a start waits for `covey cp` to release the VM's disks.
+    package var copyWaitLimit: Duration = .seconds(300)
     /// How often everything is looked at again though nothing has said so.
     package var resyncInterval: Duration = .seconds(300)
     /// A run of this length makes earlier crashes forgotten.

@@ -1,58 +1,89 @@
-internal import CoveyModel
+package import CoveyModel
 package import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
 internal import Synchronization
 
-/// A node: one worker a machine, one keeper for images and kernels, and a look at everything now and then.
+/// Runs a node: one worker for each VM, and one controller for each other kind of resource.
 ///
-/// ``run()`` is its whole life. Ending it leaves the machines running.
+/// Stopping the agent leaves the VMs running.
 package final class NodeAgent: Sendable {
-    package let host: MachineHost
-    package let channels: ExecChannels
+    package let node: NodeContext
+    package let repositories: Repositories
+    package let storage: NodeStorage
+    package let snapshotTransfer: SnapshotTransfer
     package let consoles = ConsoleSeats()
-    /// Who opens an ssh server in a machine.
+    /// Live progress of builds.
+    package let progress = ProgressBoard()
+    /// Serializes the start of SSH servers in each VM.
     let shellTurns = Turns<MachineID>()
-    let keeper: ArtifactKeeper
-    let volumes: VolumeKeeper
-    let snapshots: SnapshotKeeper
-    let pools: PoolKeeper
-    let networks: NetworkKeeper
-    private let workers = Mutex<[MachineID: MachineWorker]>([:])
     /// Notified when a VM gets its worker or is removed.
     let workersChanged = Signal()
-    private let early = EarlyOperations()
+    private let services: NodeServices
+    private let artifacts: ArtifactController
+    private let volumes: VolumeController
+    private let snapshots: SnapshotController
+    private let pools: PoolController
+    private let quarantine: Quarantine
+    private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
+    private let workers = Mutex<[MachineID: MachineAccess]>([:])
     private let unreadable = Mutex<[SetAside]>([])
 
-    /// An agent that has not begun.
-    package init(_ host: MachineHost) {
-        self.host = host
-        channels = ExecChannels(layout: host.layout, pool: host.pool, clock: host.clock)
-        keeper = ArtifactKeeper(host)
-        volumes = VolumeKeeper(host, progress: keeper.progress)
-        snapshots = SnapshotKeeper(host)
-        pools = PoolKeeper(host)
-        networks = NetworkKeeper(host)
-        host.loans.whenReturned { [weak self] machine in self?.worker(machine)?.mailbox.post(.look) }
+    /// Creates an agent. It does nothing before ``run()``.
+    package convenience init(_ host: MachineHost) { self.init(host) { _ in [] } }
+
+    /// - Parameter extraHooks: Creates hooks for each VM, which are registered after the built-in ones.
+    init(_ host: MachineHost, extraHooks: @escaping @Sendable (MachineContext) -> [any MachineHook]) {
+        self.extraHooks = extraHooks
+        services = NodeServices(host)
+        node = services.node
+        repositories = host.repositories
+        artifacts = ArtifactController(
+            node, repositories: repositories, images: host.images, kernels: host.kernels, local: services.artifacts,
+            builder: services.builder, spool: services.spool, progress: progress)
+        volumes = VolumeController(
+            node, records: repositories.volumes, operations: repositories.operations, machines: services.machines,
+            library: host.volumes, gate: services.volumeGate, progress: progress)
+        snapshots = SnapshotController(
+            node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
+            files: services.snapshotFiles)
+        pools = PoolController(node, repositories: repositories, memoryLeft: host.memoryLeft)
+        storage = NodeStorage(
+            node: node, repositories: repositories, images: host.images, kernels: host.kernels, volumes: host.volumes,
+            copies: services.artifactCopies)
+        snapshotTransfer = SnapshotTransfer(
+            node: node, repositories: repositories, images: host.images, drivers: services.drivers,
+            layers: services.layers, templates: services.templates, snapshots: services.snapshotFiles)
+        quarantine = Quarantine(
+            node: node, repositories: repositories, supervisor: host.supervisor, library: host.volumes,
+            loans: services.loans)
+        services.loans.whenReturned { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
     }
+
+    package var spool: UploadSpool { services.spool }
+    package var visits: MachineVisits { services.visits }
+    var channels: ExecChannels { services.channels }
+    var copyGuests: CopyGuests { services.copyGuests }
+    private var networks: NetworkController { services.networks }
+    private var early: EarlyOperations { services.early }
 
     /// Works until the task is cancelled. Errors: the store cannot be read at all.
     package func run() async throws {
-        try await host.pool.run { [layout = host.layout] in
+        try await node.pool.run { [layout = node.layout] in
             for (path, mode) in layout.folders { try makeFolder(path, mode: mode) }
             for name in try listFolder(layout.machines) where name.hasPrefix(NodeLayout.leftPrefix) {
                 try removeTree("\(layout.machines)/\(name)")
             }
         }
         try await forgetFinishedRuns()
-        try await CopyGuest.removeOrphans(on: host)
-        for operation in try await host.repositories.operations.list().items where isForMachine(operation) {
+        try await copyGuests.launcher.removeOrphans()
+        for operation in try await repositories.operations.list().items where isForMachine(operation) {
             early.keep(operation)
         }
         try await withThrowingDiscardingTaskGroup { group in
-            group.addTask { try await self.keeper.run { self.lookAtAll() } }
-            group.addTask { await self.host.copies.run(self.host.logger) { self.lookAtAll() } }
+            group.addTask { try await self.artifacts.run { self.lookAtAll() } }
+            group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.lookAtAll() } }
             group.addTask { try await self.volumes.run { self.lookAtAll() } }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
@@ -60,14 +91,16 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.watchOperations() }
             group.addTask { try await self.resync() }
             var hasSwept = false
-            try await host.follow(host.repositories.machines.watch(node: host.node)) { change in
+            try await node.follow(repositories.machines.watch(node: node.id)) { change in
                 switch change {
                 case .listed(let listing):
                     unreadable.withLock { $0 = listing.setAside }
                     try await saySetAside()
                     await networks.listed(listing.items)
                     // A machine whose record cannot be read may need what nobody else does.
-                    if !hasSwept, listing.setAside.isEmpty { try await host.sweepTemplates(listing.items) }
+                    if !hasSwept, listing.setAside.isEmpty {
+                        try await services.templates.sweep(keepingFor: listing.items)
+                    }
                     hasSwept = true
                     for machine in listing.items { wake(machine.metadata.id, &group) }
                 case .updated(let machine):
@@ -76,9 +109,9 @@ package final class NodeAgent: Sendable {
                 case .removed(let id):
                     await networks.removed(id)
                     workersChanged.notify()
-                    worker(id)?.mailbox.post(.look)
+                    worker(id)?.vm.post(Reconcile())
                 case .setAside(_, let record):
-                    host.logger.error("record set aside", metadata: ["key": "\(record.key)"])
+                    node.logger.error("record set aside", metadata: ["key": "\(record.key)"])
                     unreadable.withLock { if !$0.contains(record) { $0.append(record) } }
                     try await saySetAside()
                 }
@@ -90,7 +123,7 @@ package final class NodeAgent: Sendable {
     private func saySetAside() async throws {
         let records = setAside
         do {
-            try await host.repositories.nodes.updateStatus(host.node) { [now = host.clock.now()] status in
+            try await repositories.nodes.updateStatus(node.id) { [now = node.clock.now()] status in
                 guard let first = records.first else { return status.conditions.clear("RecordsReadable") }
                 status.conditions.set(
                     Condition(
@@ -103,36 +136,40 @@ package final class NodeAgent: Sendable {
         }
     }
 
-    /// Live progress of builds.
-    package var progress: ProgressBoard { keeper.progress }
+    /// What is quarantined on this node.
+    package func leaks() async throws -> [Leak] { try await quarantine.leaks() }
+
+    /// Removes a leak by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for an unreadable record.
+    package func purge(_ id: String) async throws { try await quarantine.purge(id) }
 
     /// Whether an image, kernel or volume is being made, by its id.
-    package func isBuilding(_ target: String) -> Bool { keeper.isBuilding(target) || volumes.isBusy(target) }
+    package func isBuilding(_ target: String) -> Bool { artifacts.isBuilding(target) || volumes.isBusy(target) }
 
     /// Records of machines that cannot be read.
     package var setAside: [SetAside] { unreadable.withLock { $0 } }
 
-    func worker(_ id: MachineID) -> MachineWorker? { workers.withLock { $0[id] } }
+    func worker(_ id: MachineID) -> MachineAccess? { workers.withLock { $0[id] } }
 
     private func wake(_ id: MachineID, _ group: inout ThrowingDiscardingTaskGroup<any Error>) {
         let (worker, isNew) = workers.withLock { workers in
             if let worker = workers[id] { return (worker, false) }
-            let worker = MachineWorker(id, host: host, networks: networks, channels: channels, early: early)
+            let vm = MachineContext(id, node: node, store: services.machines.writer(id))
+            let worker = MachineAccess(vm: vm, channels: channels, networks: networks, hostKeys: services.hostKeys)
             workers[id] = worker
             return (worker, true)
         }
         guard isNew else {
-            worker.mailbox.post(.look)
+            worker.vm.post(Reconcile())
             return
         }
         workersChanged.notify()
         group.addTask {
-            await worker.work()
+            await MachineWorker(worker.vm, services: self.services, extraHooks: self.extraHooks(worker.vm)).run()
             self.workers.withLock { workers in
-                if workers[id] === worker { workers[id] = nil }
+                if workers[id]?.vm === worker.vm { workers[id] = nil }
             }
             // What came too late for the worker is settled without it.
-            for case .operation(let operation) in worker.mailbox.close() where !Task.isCancelled {
+            for case let operation as Operation in worker.vm.mailbox.close().map(\.message) where !Task.isCancelled {
                 try await self.deliver(operation)
             }
         }
@@ -140,12 +177,12 @@ package final class NodeAgent: Sendable {
 
     /// Lets every worker look at its machine again.
     package func lookAtAll() {
-        for worker in workers.withLock({ Array($0.values) }) { worker.mailbox.post(.look) }
+        for worker in workers.withLock({ Array($0.values) }) { worker.vm.post(Reconcile()) }
     }
 
     /// Carries operations to the workers of their machines.
     private func watchOperations() async throws {
-        try await host.follow(host.repositories.operations.watch()) { change in
+        try await node.follow(repositories.operations.watch()) { change in
             switch change {
             case .listed(let listing): for operation in listing.items { try await deliver(operation) }
             case .updated(let operation): try await deliver(operation)
@@ -160,22 +197,22 @@ package final class NodeAgent: Sendable {
         case .createMachine, .cloneMachine, .startMachine, .stopMachine, .killMachine, .restartMachine,
             .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine:
             guard let id = MachineID(operation.spec.targetID) else { return }
-            if worker(id)?.mailbox.post(.operation(operation)) == true { return }
+            if worker(id)?.vm.post(operation) == true { return }
             early.keep(operation)
             try await settleWithoutMachine(operation, id)
             // A worker that has begun meanwhile may have asked before.
             guard let worker = worker(id) else { return }
-            for operation in early.take(id) where !worker.mailbox.post(.operation(operation)) { early.keep(operation) }
+            for operation in early.take(id) where !worker.vm.post(operation) { early.keep(operation) }
         case .createVolume, .resizeVolume, .deleteVolume: volumes.deliver(operation)
         case .deleteSnapshot: snapshots.deliver(operation)
         case .buildImage, .deleteImage, .importKernel, .deleteKernel:
-            await keeper.deliver(operation)
+            await artifacts.deliver(operation)
         }
     }
 
     /// Whether an operation is still to be carried out here.
     private func concerns(_ operation: Operation) -> Bool {
-        !operation.status.state.isFinal && (operation.spec.node == nil || operation.spec.node == host.node)
+        !operation.status.state.isFinal && (operation.spec.node == nil || operation.spec.node == node.id)
     }
 
     private func isForMachine(_ operation: Operation) -> Bool {
@@ -192,11 +229,11 @@ package final class NodeAgent: Sendable {
     /// An operation whose machine has no worker: a worker that begins looks for it, or the machine is gone for good.
     private func settleWithoutMachine(_ operation: Operation, _ id: MachineID) async throws {
         do {
-            _ = try await host.repositories.machines.get(id)
+            _ = try await repositories.machines.get(id)
         } catch let error as CoveyError where error.code == .notFound {
             _ = early.take(id)
             do {
-                try await host.repositories.operations.updateStatus(operation.metadata.id) { status in
+                try await repositories.operations.updateStatus(operation.metadata.id) { status in
                     status.state = operation.spec.kind.stateOnceDeleted
                 }
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
@@ -208,27 +245,27 @@ package final class NodeAgent: Sendable {
     /// Looks at everything again now and then, though nothing has said so.
     private func resync() async throws {
         while true {
-            try await host.clock.sleep(host.settings.resyncInterval)
+            try await node.clock.sleep(node.settings.resyncInterval)
             lookAtAll()
-            try await host.overOutages { try await host.repositories.operations.prune() }
-            try await host.overOutages { try await host.repositories.events.prune() }
-            try await host.overOutages { try await host.repositories.networks.sweep() }
+            try await node.overOutages { try await repositories.operations.prune() }
+            try await node.overOutages { try await repositories.events.prune() }
+            try await node.overOutages { try await repositories.networks.sweep() }
         }
     }
 
     /// Removes what tombstones name as finished, of runs whose clean-up was interrupted.
     private func forgetFinishedRuns() async throws {
-        let runs = try await host.repositories.runs.list(host.node)
+        let runs = try await repositories.runs.list(node.id)
         for run in runs.items where run.state == .finished {
             let name = "vm-\(run.machine)-\(run.generation)"
-            try await host.supervisor.kill(name)
-            try await host.supervisor.forget(name)
-            let layout = host.layout
-            try await host.pool.run {
+            try await services.host.supervisor.kill(name)
+            try await services.host.supervisor.forget(name)
+            let layout = node.layout
+            try await node.pool.run {
                 try removeTree(layout.runFolder(run.machine, run.generation))
                 try removeFile(layout.memoryFile(run.machine, run.generation))
             }
-            try await host.repositories.runs.forget(host.node, run.machine, generation: run.generation)
+            try await repositories.runs.forget(node.id, run.machine, generation: run.generation)
         }
     }
 }

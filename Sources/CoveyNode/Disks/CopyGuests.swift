@@ -6,15 +6,21 @@ internal import Synchronization
 
 /// A node's copy guests. Concurrent copies of one VM share its guest, and the last one shuts it down.
 final class CopyGuests: Sendable {
+    let launcher: CopyGuestLauncher
+    private let logger: Logger
     private let active = Mutex<[MachineID: (guest: CopyGuest, users: Int)]>([:])
     private let transitions = Turns<MachineID>()
 
+    init(_ launcher: CopyGuestLauncher, logger: Logger) {
+        self.launcher = launcher
+        self.logger = logger
+    }
+
     /// Runs `body` with a session in the VM's copy guest. Returns false, without running it, if
-    /// ``CopyGuest/boot(for:)`` declines.
-    func withSession(of worker: MachineWorker, _ body: (any GuestSession) async throws -> Void) async throws -> Bool {
-        let id = worker.id
+    /// ``CopyGuestLauncher/boot(for:)`` declines.
+    func withSession(of id: MachineID, _ body: (any GuestSession) async throws -> Void) async throws -> Bool {
         // Boot and shutdown ignore the caller's cancellation: an interrupted one would leave file systems dirty.
-        guard let session = try await Task(operation: { try await self.join(worker) }).value else { return false }
+        guard let session = try await Task(operation: { try await self.join(id) }).value else { return false }
         var failure: (any Error)?
         do {
             try Task.checkCancellation()
@@ -27,21 +33,21 @@ final class CopyGuests: Sendable {
     }
 
     /// Shuts down the guest of a VM that is being deleted, which fails its copies.
-    func abort(_ id: MachineID, on host: MachineHost) async throws {
+    func abort(_ id: MachineID) async throws {
         try await transitions.run(id) {
             // In order, because the volumes outlive the VM.
-            do { try await active.withLock { $0.removeValue(forKey: id) }?.guest.shutDown() } catch {
-                host.logger.warning("copy guest killed", metadata: ["vm": "\(id)", "error": "\(error)"])
+            let guest = active.withLock { $0.removeValue(forKey: id) }?.guest
+            do { if let guest { try await launcher.shutDown(guest) } } catch {
+                logger.warning("copy guest killed", metadata: ["vm": "\(id)", "error": "\(error)"])
             }
-            try await CopyGuest.removeVMM(of: id, on: host)
+            try await launcher.removeVMM(of: id)
         }
     }
 
-    private func join(_ worker: MachineWorker) async throws -> (any GuestSession)? {
-        let id = worker.id
-        return try await transitions.run(id) { () async throws -> (any GuestSession)? in
+    private func join(_ id: MachineID) async throws -> (any GuestSession)? {
+        try await transitions.run(id) { () async throws -> (any GuestSession)? in
             if active.withLock({ $0[id] == nil }) {
-                guard let guest = try await CopyGuest.boot(for: worker) else { return nil }
+                guard let guest = try await launcher.boot(for: id) else { return nil }
                 active.withLock { $0[id] = (guest, 0) }
             }
             return active.withLock { active in
@@ -57,7 +63,7 @@ final class CopyGuests: Sendable {
                 active[id]?.users -= 1
                 return active[id]?.users == 0 ? active.removeValue(forKey: id)?.guest : nil
             }
-            if let unused { try await unused.shutDown() }
+            if let unused { try await launcher.shutDown(unused) }
         }
     }
 

@@ -23,6 +23,9 @@ final class DiskLoans: Sendable {
     /// Whether a machine's disk is being copied.
     func isLent(_ id: MachineID) -> Bool { machines.withLock { $0[id] != nil } }
 
+    /// Whether a copy guest has a VM's disk.
+    func isExclusive(_ id: MachineID) -> Bool { machines.withLock { $0[id]?.isExclusive == true } }
+
     /// Lends a machine's disk for the time of `body`. Errors: ``ErrorCode/conflict`` while a copy guest has it.
     func lend<T: Sendable>(_ id: MachineID, _ body: () async throws -> T) async throws -> T {
         let isFree = machines.withLock { machines in

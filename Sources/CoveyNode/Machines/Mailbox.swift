@@ -1,54 +1,54 @@
 internal import CoveySystem
 internal import Synchronization
 
-/// A worker's letters: any thread puts them in, the worker takes all that wait.
+/// A worker's message queue. Any thread can post, and the worker takes all waiting messages at once.
 ///
-/// Bounded by its senders: a run has a handful of events, and hints to look again become one.
-final class Mailbox<Letter: Hashable & Sendable>: Sendable {
+/// Bounded by its senders: a run has a handful of events, and equal messages are coalesced.
+final class Mailbox<Message: Equatable & Sendable>: Sendable {
     private struct State {
-        var letters: [Letter] = []
+        var messages: [Message] = []
         var closed = false
     }
 
     private let state = Mutex(State())
     private let bell: AsyncStream<Void>.Continuation
-    /// Rings when letters wait; one reader.
+    /// Rings when messages wait; one reader.
     let rings: AsyncStream<Void>
 
     init() { (rings, bell) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1)) }
 
-    /// Puts a letter in; one that waits already is not put in twice. Returns false where nobody will read it.
+    /// Adds a message unless an equal one is waiting. Returns false if the mailbox is closed.
     @discardableResult
-    func post(_ letter: Letter) -> Bool {
+    func post(_ message: Message) -> Bool {
         let open = state.withLock { state in
-            if !state.closed && !state.letters.contains(letter) { state.letters.append(letter) }
+            if !state.closed && !state.messages.contains(message) { state.messages.append(message) }
             return !state.closed
         }
         if open { bell.yield() }
         return open
     }
 
-    /// Puts letters back before those that wait, without a ring: who puts them back looks again by itself.
-    func putBack(_ letters: [Letter]) {
+    /// Returns messages to the front of the queue without waking the reader, which sets its own timer.
+    func putBack(_ messages: [Message]) {
         state.withLock { state in
-            if !state.closed { state.letters = letters + state.letters.filter { !letters.contains($0) } }
+            if !state.closed { state.messages = messages + state.messages.filter { !messages.contains($0) } }
         }
     }
 
-    /// Takes all letters, in order.
-    func take() -> [Letter] {
+    /// Takes all messages, in order.
+    func take() -> [Message] {
         state.withLock { state in
-            defer { state.letters = [] }
-            return state.letters
+            defer { state.messages = [] }
+            return state.messages
         }
     }
 
-    /// Takes all letters and lets none in any more.
-    func close() -> [Letter] {
+    /// Takes all messages and accepts no more.
+    func close() -> [Message] {
         bell.finish()
         return state.withLock { state in
             defer { state = State(closed: true) }
-            return state.letters
+            return state.messages
         }
     }
 }

@@ -6,32 +6,24 @@ internal import CoveySystem
 extension NodeAgent {
     /// Runs `body` with a session that reaches a VM's files: its own guest's if it runs, a ``CopyGuest``'s if it is
     /// stopped. Waits while the VM starts or stops.
-    func withFileSession(_ worker: MachineWorker, path: String, _ body: (any GuestSession) async throws -> Void)
+    func withFileSession(_ worker: MachineAccess, path: String, _ body: (any GuestSession) async throws -> Void)
         async throws
     {
-        let changes = worker.readiness.subscribe()
-        let end = ContinuousClock.now + host.settings.readyLimit
+        let changes = worker.vm.slot.changes.subscribe()
+        let end = ContinuousClock.now + node.settings.readyLimit
         while true {
             try await worker.checkAwake()
-            if let session = await worker.lastingSession { return try await body(session) }
-            let machine = try await host.repositories.machines.get(worker.id)
+            if let session = worker.lastingSession { return try await body(session) }
+            let machine = try await repositories.machines.get(worker.vm.id)
             // A start waits for the guest, so the second half of a copy within one VM must not wait for the start.
-            if try machine.allowsCopyGuest() || host.copyGuests.isActive(worker.id) {
+            if try machine.allowsCopyGuest() || copyGuests.isActive(worker.vm.id) {
                 try machine.checkIsOnDisk(path)
-                if try await host.copyGuests.withSession(of: worker, body) { return }
+                if try await copyGuests.withSession(of: worker.vm.id, body) { return }
             }
             try await withDeadline(max(end - .now, .zero), "waiting for vm \(machine.metadata.name) to start or stop") {
                 for await _ in changes { break }
             }
         }
-    }
-}
-
-extension MachineWorker {
-    /// The session of a run that is not about to end. A client sees the exit code before the VM has stopped.
-    fileprivate var lastingSession: (any GuestSession)? {
-        let hasExited = channels.channels(id).contains { $0.id == mainExecID && $0.exitCode != nil }
-        return hasExited || run?.isGoingDown == true ? nil : readySession?.session
     }
 }
 

@@ -14,12 +14,12 @@ extension NodeAgent {
         let (session, generation) = try await worker.session(within: .seconds(60))
         // A repeat of the same request finds its program recorded already.
         if let channel = channels.channels(machine).first(where: { $0.id == request.id }) { return channel }
-        let journal = Journal(folder: host.layout.journal(machine, exec: request.id))
+        let journal = Journal(folder: node.layout.journal(machine, exec: request.id))
         let program = request.program
         let subject = Journal.Subject(
-            arguments: program.arguments, startedAt: host.clock.now(), user: program.user, terminal: program.terminal)
-        let logs = host.layout.logs(machine)
-        let recorded = try await host.pool.run {
+            arguments: program.arguments, startedAt: node.clock.now(), user: program.user, terminal: program.terminal)
+        let logs = node.layout.logs(machine)
+        let recorded = try await node.pool.run {
             try journal.describe(subject)
             return try listFolder(logs)
         }
@@ -46,9 +46,9 @@ extension NodeAgent {
     /// The channel of a program that runs, or ran and was recorded. Errors: ``ErrorCode/notFound``.
     package func channel(_ machine: MachineID, _ exec: String) async throws -> ExecChannel {
         if let channel = channels.channels(machine).first(where: { $0.id == exec }) { return channel }
-        let recorded = Journal(folder: host.layout.journal(machine, exec: exec))
-        let isRecorded = try await host.pool.run { recorded.exists }
-        let record = try await host.repositories.machines.get(machine)
+        let recorded = Journal(folder: node.layout.journal(machine, exec: exec))
+        let isRecorded = try await node.pool.run { recorded.exists }
+        let record = try await repositories.machines.get(machine)
         let isMain = exec == mainExecID && record.spec.program != nil
         guard isRecorded || isMain else {
             throw CoveyError.notFound("exec", exec, remedy: "covey exec ls \(record.metadata.name) lists them")
@@ -63,8 +63,8 @@ extension NodeAgent {
         do {
             for info in try await runningWorker(id).session(within: .seconds(30)).session.execs()
             where !info.id.hasPrefix(GuestShell.idPrefix) {
-                var record = try await host.pool.run { [host] in
-                    try ExecRecord(info.id, machine, Journal(folder: host.layout.journal(id, exec: info.id)))
+                var record = try await node.pool.run { [node] in
+                    try ExecRecord(info.id, machine, Journal(folder: node.layout.journal(id, exec: info.id)))
                 }
                 record.running = info.exit == nil
                 record.exitCode = info.exit?.code
@@ -81,8 +81,8 @@ extension NodeAgent {
 
     /// The programs that have a journal, by id: those that have ended, and where `open` all.
     private func recordedExecs(_ machine: VirtualMachine, open: Bool = false) async throws -> [String: ExecRecord] {
-        let (layout, id) = (host.layout, machine.metadata.id)
-        return try await host.pool.run {
+        let (layout, id) = (node.layout, machine.metadata.id)
+        return try await node.pool.run {
             guard fileExists(layout.logs(id)) else { return [:] }
             var records: [String: ExecRecord] = [:]
             for name in try listFolder(layout.logs(id)) where name.hasPrefix("exec-") {
@@ -110,71 +110,37 @@ extension NodeAgent {
         try await runningWorker(machine).consoleInput()
     }
 
+    /// Errors: ``ErrorCode/conflict`` if the VM is paused.
+    package func checkAwake(_ machine: MachineID) async throws { try await worker(machine)?.checkAwake() }
+
+    /// What a machine has used. Errors: ``ErrorCode/conflict`` where it does not run.
+    package func figures(of machine: MachineID) async throws -> MachineFigures {
+        try await runningWorker(machine).figures()
+    }
+
+    /// What the programs in a machine listen on. Errors: ``ErrorCode/conflict`` where it does not run,
+    /// ``ErrorCode/unsupported`` for an agent that is too old.
+    package func listeningPorts(of machine: MachineID) async throws -> [ListeningPort] {
+        let session = try await runningWorker(machine).session(within: .seconds(30)).session
+        guard session.hello.abilities.contains(.figures) else {
+            throw CoveyError(
+                .unsupported, "the guest agent is too old to say what listens", remedy: "restart the machine")
+        }
+        return try await session.listeningPorts()
+    }
+
     /// A VM's worker. The API serves before the agent has listed and adopted its VMs, so this waits for both.
     /// Errors: ``ErrorCode/notFound`` if the store has no such VM.
-    func runningWorker(_ machine: MachineID) async throws -> MachineWorker {
-        if let known = worker(machine), await known.hasTriedRecovery { return known }
+    func runningWorker(_ machine: MachineID) async throws -> MachineAccess {
+        if let known = worker(machine), known.vm.slot.state.hasTriedRecovery { return known }
         let (limit, what) = (Duration.seconds(60), "adopting vm \(machine)")
-        let found = try await workersChanged.wait(limit, what) { () async throws -> MachineWorker? in
-            if self.worker(machine) == nil { _ = try await self.host.repositories.machines.get(machine) }
+        let found = try await workersChanged.wait(limit, what) { () async throws -> MachineAccess? in
+            if self.worker(machine) == nil { _ = try await self.repositories.machines.get(machine) }
             return self.worker(machine)
         }
-        return try await found.readiness.wait(limit, what) { () async -> MachineWorker? in
-            await found.hasTriedRecovery ? found : nil
+        return try await found.vm.slot.changes.wait(limit, what) { () async -> MachineAccess? in
+            found.vm.slot.state.hasTriedRecovery ? found : nil
         }
-    }
-}
-
-extension MachineWorker {
-    /// The session with the guest and its run, waiting for one that is on its way up.
-    func session(within limit: Duration) async throws -> (session: any GuestSession, generation: Int64) {
-        try await checkAwake()
-        if let ready = readySession { return ready }
-        let name = try await host.repositories.machines.get(id).metadata.name
-        return try await readiness.wait(limit, "reaching the guest agent of vm \(name)") {
-            try await self.checkRunIsExpected(name)
-            return await self.readySession
-        }
-    }
-
-    /// Errors: ``ErrorCode/conflict`` if the VM does not run and is not going to.
-    private func checkRunIsExpected(_ name: String) async throws {
-        guard !gone else { throw CoveyError(.conflict, "vm \(name) ended before its guest agent answered") }
-        guard run == nil else { return }
-        let machine = try await host.repositories.machines.get(id)
-        guard run == nil, machine.spec.wanted != .running || machine.isOver(at: host.clock.now()) else { return }
-        throw CoveyError(
-            .conflict, "vm \(name) is \(machine.status.phase.rawValue)", remedy: machine.notRunningRemedy,
-            resource: ResourceReference("vm", "\(id)"))
-    }
-
-    /// The pipe that the serial port reads from.
-    func consoleInput() throws -> String {
-        guard let handle = run?.vmm.handle else { throw CoveyError(.conflict, "the machine does not run") }
-        guard let path = handle.consoleInput else {
-            throw CoveyError(
-                .unsupported, "the console of this machine takes no input: it was started by an older daemon",
-                remedy: "restart the machine, or look on with --read-only")
-        }
-        return path
-    }
-
-    var readySession: (session: any GuestSession, generation: Int64)? {
-        guard let run, run.serving, let session = run.session else { return nil }
-        return (session, run.generation)
-    }
-
-    /// Records an exec that was just started in a run. One whose run is over meanwhile has ended with it.
-    func follow(
-        _ exec: String, _ session: any GuestSession, _ stream: any GuestExecStream, generation: Int64
-    ) async throws -> ExecChannel {
-        let channel = channels.channel(id, exec)
-        if run?.generation != generation {
-            try await channel.finish(137)
-        } else if run?.recorders[exec] == nil {
-            record(exec, session, stream: stream, generation: generation)
-        }
-        return channel
     }
 }
 

@@ -2,7 +2,6 @@ package import CoveyGuestProtocol
 package import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
-internal import Glibc
 
 extension NodeAgent {
     /// Starts an ssh server for one connection in a machine's guest.
@@ -58,58 +57,5 @@ package struct ShellConnection: Sendable {
             }
         }
         try await session.acknowledge(stream.id)
-    }
-}
-
-/// A machine's host key as it is stored.
-struct HostKey: Sendable {
-    /// As `known_hosts` holds it.
-    var publicLine: String
-    /// The private key file. A secret.
-    var privateText: String
-    /// Whether this call made it.
-    var isNew = false
-}
-
-extension MachineWorker {
-    /// The machine's private host key, with its public half in the status, also where a daemon that knew no host keys
-    /// started the machine.
-    func hostKey() async throws -> String {
-        let key = try await storedHostKey()
-        if try await host.repositories.machines.get(id).status.sshHostKey == nil || key.isNew {
-            try await host.repositories.machines.updateStatus(id) { $0.sshHostKey = key.publicLine }
-        }
-        return key.privateText
-    }
-
-    /// The machine's host key, made where there is none. Its public half belongs into the status, which is what clients
-    /// pin: a file that somebody changes later does not get there.
-    func storedHostKey() async throws -> HostKey {
-        let (path, makeHostKey) = (host.layout.hostKey(id), host.makeHostKey)
-        return try await host.pool.run { [id] in
-            var content: String?
-            if !fileExists(path) {
-                let pair = makeHostKey()
-                let text = "\(pair.publicLine)\n\(pair.privateText)"
-                try makeFolder(parentFolder(path))
-                let temporary = "\(path).\(UInt32.random(in: .min ... .max)).new"
-                try writeFileAtomically(temporary, Array(text.utf8), mode: 0o600)
-                defer { _ = unlink(temporary) }
-                // Of two at once the first one's counts.
-                if Glibc.link(temporary, path) != 0 && errno != EEXIST {
-                    throw SystemError("link", "the host key of vm \(id)")
-                }
-                content = text
-            }
-            let text = try readText(path)
-            let parts = text.split(separator: "\n", maxSplits: 1)
-            guard parts.count == 2, parts[1].hasPrefix("-----BEGIN") else {
-                throw CoveyError(
-                    .corrupt, "the host key of vm \(id) cannot be read",
-                    remedy: "remove \(path): the next login makes a new one")
-            }
-            return HostKey(
-                publicLine: String(parts[0]), privateText: String(parts[1]), isNew: text == content)
-        }
     }
 }

@@ -11,10 +11,17 @@ final class SnapshotMemories: Sendable {
         weak var memory: SharedDescriptor?
     }
 
+    private let node: NodeContext
+    private let drivers: Drivers
     private let held = Mutex<[TemplateID: Held]>([:])
-    fileprivate let turns = Turns<TemplateID>()
+    private let turns = Turns<TemplateID>()
 
-    subscript(_ template: TemplateID) -> SharedDescriptor? {
+    init(_ node: NodeContext, drivers: Drivers) {
+        self.node = node
+        self.drivers = drivers
+    }
+
+    private subscript(_ template: TemplateID) -> SharedDescriptor? {
         get { held.withLock { $0[template]?.memory } }
         set {
             held.withLock { held in
@@ -23,19 +30,17 @@ final class SnapshotMemories: Sendable {
             }
         }
     }
-}
 
-extension MachineHost {
     /// The memory of a snapshot for one more that begins with it, with its devices beside it. Nil where the driver cannot
     /// share it. Errors: ``ErrorCode/corrupt`` where the snapshot is not what was written, ``ErrorCode/exhausted``.
-    func sharedMemory(
-        of template: TemplateID, _ kept: KeptMemory, _ record: RunRecord
+    func shared(
+        _ template: TemplateID, _ kept: KeptMemory, _ record: RunRecord
     ) async throws -> SharedDescriptor? {
-        guard let driver = try driver(record.driver) as? any SharingVMMDriver else { return nil }
-        return try await snapshotMemories.turns.run(template) {
-            if let memory = snapshotMemories[template] { return memory }
+        guard let driver = try drivers.named(record.driver) as? any SharingVMMDriver else { return nil }
+        return try await turns.run(template) {
+            if let memory = self[template] { return memory }
             let temporary = "\(kept.devices).new"
-            let (state, devices) = try await pool.run { cancellation in
+            let (state, devices) = try await node.pool.run { cancellation in
                 _ = try kept.read(cancellation)
                 try removeFile(temporary)
                 return (
@@ -46,8 +51,8 @@ extension MachineHost {
             guard
                 let memory = try await driver.makeTemplate(of: state, memory: record.spec.memory, devices: devices)
             else { return nil }
-            try await pool.run { _ = try check("rename", kept.devices) { rename(temporary, kept.devices) } }
-            snapshotMemories[template] = memory
+            try await node.pool.run { _ = try check("rename", kept.devices) { rename(temporary, kept.devices) } }
+            self[template] = memory
             return memory
         }
     }

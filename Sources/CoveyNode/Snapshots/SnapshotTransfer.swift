@@ -4,8 +4,16 @@ internal import CoveyStore
 internal import CoveySystem
 internal import Logging
 
-/// Snapshots as single files.
-extension MachineHost {
+/// Exports and imports snapshots as single files.
+package struct SnapshotTransfer: Sendable {
+    let node: NodeContext
+    let repositories: Repositories
+    let images: any ImageLibrary
+    let drivers: Drivers
+    let layers: DiskLayers
+    let templates: Templates
+    let snapshots: SnapshotFiles
+
     /// Sends a snapshot as one file; `output` is awaited. Its disk is made one first, which takes room for what that holds.
     /// Errors: ``ErrorCode/conflict`` where it is not whole, ``ErrorCode/exhausted`` on a full disk.
     package func exportSnapshot(
@@ -14,11 +22,12 @@ extension MachineHost {
         try snapshot.checkUsable()
         // A template holds what it is made of, whoever removes the snapshot; a daemon that begins removes the template.
         let copy = TemplateID(high: .random(in: .min ... .max), low: .random(in: .min ... .max))
-        try await exports.run(copy) {
+        try await templates.exports.run(copy) {
             do {
                 let (manifest, files) = try await prepareExport(of: snapshot, as: copy)
-                try faults.reach("export.prepared")
-                try await SnapshotArchive.send(manifest, files, in: kept(copy).folder, pool, output: output)
+                try node.faults.reach("export.prepared")
+                try await SnapshotArchive.send(
+                    manifest, files, in: templates.directory(copy).folder, node.pool, output: output)
             } catch let fault as FaultInjected {
                 throw fault
             } catch {
@@ -31,8 +40,8 @@ extension MachineHost {
 
     /// Removes the template of an export, and the layers of a snapshot that was removed meanwhile.
     private func endExport(_ copy: TemplateID) async throws {
-        try await drop(copy)
-        try await collectLayers()
+        try await templates.remove(copy)
+        try await layers.collect()
     }
 
     /// Puts all files of a snapshot into the folder of a template. Returns their names.
@@ -41,23 +50,23 @@ extension MachineHost {
     ) async throws -> (SnapshotManifest, [String]) {
         let (template, machine) = (snapshot.metadata.id.template, snapshot.spec.machine.name)
         let content = snapshot.spec.content
-        guard let disks = disks as? any LayeringDiskStore, let imageID = content.imageID,
+        guard let disks = layers.disks, let imageID = content.imageID,
             let kernelID = content.kernelID
         else { throw CoveyError(.internalError, "snapshot \(snapshot.metadata.name) has no layers, image or kernel") }
         let image = try await images.image(imageID)
-        let (memory, place) = (memory(ofSnapshot: template), kept(copy))
+        let (memory, place) = (snapshots.directory(template), templates.directory(copy))
         let hasMemory = snapshot.status.memory != nil
-        try await pool.run { () throws in
+        try await node.pool.run { () throws in
             guard hasMemory else { return try makeFolder(place.folder) }
             _ = try memory.share(with: place)
         }
-        try await layerTurns.run(0) {
-            try await disks.share(layout.snapshotDisk(template), with: layout.templateDisk(copy), over: image)
+        try await layers.withChainsLocked {
+            try await disks.share(node.layout.snapshotDisk(template), with: node.layout.templateDisk(copy), over: image)
         }
-        let disk = try await disks.create(at: layout.templateDisk(copy), over: image, size: nil)
+        let disk = try await disks.create(at: node.layout.templateDisk(copy), over: image, size: nil)
         let whole = "\(place.folder)/\(SnapshotArchive.disk)"
         try await images.flatten(disk, over: image, to: whole, vm: machine)
-        let size = try await pool.run { try FileFacts(whole).size }
+        let size = try await node.pool.run { try FileFacts(whole).size }
         let manifest = SnapshotManifest(
             snapshot: snapshot, disk: ByteCount(size), image: try await repositories.images.get(imageID),
             kernel: try await repositories.kernels.get(kernelID))
@@ -67,7 +76,7 @@ extension MachineHost {
     /// What a snapshot's file says of it. Errors: ``ErrorCode/invalid`` for another file, ``ErrorCode/corrupt``,
     /// ``ErrorCode/unsupported`` for a newer one.
     package func snapshotManifest(of path: String) async throws -> SnapshotManifest {
-        try await pool.run { try SnapshotArchive.manifest(of: path) }
+        try await node.pool.run { try SnapshotArchive.manifest(of: path) }
     }
 
     /// Makes a snapshot of a file. The record is there first, so that a daemon that begins removes what one that died has
@@ -82,15 +91,15 @@ extension MachineHost {
         _ snapshot: Snapshot, from path: String
     ) async throws -> (snapshot: Snapshot, obstacle: CoveyError?) {
         let id = snapshot.metadata.id
-        return try await imports.run(id) {
+        return try await snapshots.imports.run(id) {
             do {
                 _ = try await repositories.snapshots.add(snapshot)
-                try faults.reach("import.recorded")
+                try node.faults.reach("import.recorded")
                 return try await fill(snapshot, from: path)
             } catch let fault as FaultInjected {
                 throw fault
             } catch {
-                await undo("an import") { try await abandonSnapshot(id.template) }
+                await undo("an import") { try await snapshots.abandon(id.template) }
                 throw error
             }
         }
@@ -100,26 +109,27 @@ extension MachineHost {
         _ snapshot: Snapshot, from path: String
     ) async throws -> (snapshot: Snapshot, obstacle: CoveyError?) {
         let template = snapshot.metadata.id.template
-        let kept = memory(ofSnapshot: template)
+        let kept = snapshots.directory(template)
         let hasMemory = snapshot.status.memory != nil
-        guard let disks = disks as? any LayeringDiskStore else {
+        guard let disks = layers.disks else {
             throw CoveyError(.unsupported, "root disks of this node cannot have layers")
         }
-        let (folder, written) = try await pool.run { cancellation in
+        let (folder, written) = try await node.pool.run { cancellation in
             let folder = try kept.stage()
             try requireRoom(forCopyOf: [path], in: folder, "importing a snapshot")
             try SnapshotArchive.unpack(path, SnapshotArchive.files(hasMemory: hasMemory), into: folder, cancellation)
             return (folder, try FileFacts("\(folder)/\(SnapshotArchive.disk)").allocated)
         }
-        try faults.reach("import.unpacked")
-        try await layerTurns.run(0) {
+        try node.faults.reach("import.unpacked")
+        try await layers.withChainsLocked {
             try await disks.adopt(
-                "\(folder)/\(SnapshotArchive.disk)", at: layout.snapshotDisk(template),
-                as: layout.layer(template, run: 0))
+                "\(folder)/\(SnapshotArchive.disk)", at: node.layout.snapshotDisk(template),
+                as: node.layout.layer(template, run: 0))
         }
-        try faults.reach("import.layered")
+        try node.faults.reach("import.layered")
         let content = snapshot.spec.content
-        let (record, excess) = try await pool.run { [settings] cancellation -> (RunRecord?, CoveyError?) in
+        let (record, excess) = try await node.pool.run {
+            [settings = node.settings] cancellation -> (RunRecord?, CoveyError?) in
             guard hasMemory else {
                 try kept.remove()
                 return (nil, nil)
@@ -138,7 +148,7 @@ extension MachineHost {
         }
         var obstacle = excess
         if let record {
-            do { try await checkMemory(of: record) } catch let error as CoveyError where !error.isOutage {
+            do { try await drivers.checkRestorable(record) } catch let error as CoveyError where !error.isOutage {
                 obstacle = error
             }
         }
@@ -157,7 +167,7 @@ extension MachineHost {
     private func undo(_ what: String, _ body: @escaping @Sendable () async throws -> Void) async {
         await Task {
             do { try await body() } catch {
-                logger.error("not taken back", metadata: ["what": "\(what)", "error": "\(error)"])
+                node.logger.error("not taken back", metadata: ["what": "\(what)", "error": "\(error)"])
             }
         }.value
     }

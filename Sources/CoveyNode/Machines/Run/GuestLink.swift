@@ -4,6 +4,12 @@ internal import Synchronization
 
 /// Keeps a session with a run's guest agent for as long as it lives, and carries what it says to the worker.
 final class GuestLink: Sendable {
+    /// A new ``session`` is available.
+    struct Connected: WorkerMessage {
+        /// After an outage the guest's hello is stale, so the link reconnects instead.
+        var isRetried: Bool { false }
+    }
+
     private let connector: any GuestConnector
     private let socket: String
     private let clock: NodeClock
@@ -43,7 +49,7 @@ final class GuestLink: Sendable {
     }
 
     /// Connects again and again until it is cancelled.
-    func run(generation: Int64, mailbox: Mailbox<WorkerLetter>) async {
+    func run(generation: Int64, mailbox: Mailbox<Envelope>) async {
         let backoff = Backoff(first: .milliseconds(50), ceiling: .seconds(10))
         var failures = 0
         while !Task.isCancelled {
@@ -52,7 +58,7 @@ final class GuestLink: Sendable {
                 let session = try await connector.connect(to: socket, deadline: .seconds(30))
                 failures = 0
                 latest.withLock { $0 = session }
-                mailbox.post(.connected(generation))
+                mailbox.post(Envelope(Connected(), run: generation))
                 let end = await follow(session, generation: generation, mailbox: mailbox)
                 let wasGivenUp = isGivenUp.withLock { given in
                     defer { given = false }
@@ -70,7 +76,7 @@ final class GuestLink: Sendable {
 
     /// Carries a session's events until its end, and keeps the guest's clock meanwhile. Returns why it ended.
     private func follow(
-        _ session: any GuestSession, generation: Int64, mailbox: Mailbox<WorkerLetter>
+        _ session: any GuestSession, generation: Int64, mailbox: Mailbox<Envelope>
     ) async -> CoveyError? {
         await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { [clock] in
@@ -88,7 +94,7 @@ final class GuestLink: Sendable {
             }
             var end: CoveyError?
             for await event in session.events {
-                mailbox.post(.guest(generation, event))
+                mailbox.post(Envelope(event, run: generation))
                 if case .ended(let error) = event { end = error }
             }
             group.cancelAll()

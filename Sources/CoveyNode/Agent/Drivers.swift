@@ -1,0 +1,49 @@
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+
+/// A node's VMM drivers, and the saved memory that they can restore.
+struct Drivers: Sendable {
+    /// The default driver comes first.
+    let all: [any VMMDriver]
+    let node: NodeContext
+
+    /// A driver by name, or the default for nil. Errors: ``ErrorCode/unsupported``.
+    func named(_ name: DriverName?) throws -> any VMMDriver {
+        if let driver = all.first(where: { name == nil || $0.name == name }) { return driver }
+        throw CoveyError(
+            .unsupported, "this daemon has no driver \(name?.rawValue ?? "available")",
+            remedy: "list the drivers: covey doctor")
+    }
+
+    func accelerator(for machine: VirtualMachine, on driver: any VMMDriver) async throws -> Accelerator {
+        try await driver.accelerator(machine.spec.accel == .auto ? node.settings.accelerator : machine.spec.accel)
+    }
+
+    /// Errors: ``ErrorCode/unsupported`` if this host cannot restore a run's memory.
+    func checkRestorable(_ record: RunRecord) async throws {
+        let accelerator = try await named(record.driver).accelerator(record.accelerator)
+        if let obstacle = try await obstacle(toRestoring: record, under: accelerator) {
+            throw CoveyError(.unsupported, obstacle)
+        }
+    }
+
+    /// Why the installed VMM cannot restore a run's memory; nil if it can.
+    func obstacle(toRestoring record: RunRecord, under accelerator: Accelerator) async throws -> String? {
+        let facts = try await named(record.driver).fingerprint()
+        let processor = try await processor(record.accelerator)
+        return record.obstacle(
+            driver: record.driver, version: facts.version, accelerator: accelerator, processor: processor)
+    }
+
+    /// The processor that a guest sees; nil if it is emulated.
+    func processor(_ accelerator: Accelerator) async throws -> String? {
+        guard accelerator == .kvm else { return nil }
+        return try await node.pool.run {
+            let lines = try readText("/proc/cpuinfo").split(separator: "\n")
+            return ["model name", "flags"].compactMap { name in
+                lines.first { $0.hasPrefix(name) }?.split(separator: ":", maxSplits: 1).last.map { String($0) }
+            }.joined()
+        }
+    }
+}

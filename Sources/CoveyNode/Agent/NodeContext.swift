@@ -1,0 +1,75 @@
+package import CoveyModel
+internal import CoveyStore
+package import CoveySystem
+package import Logging
+
+/// A node's identity, settings and runtime facilities. It holds no host adapter and no store.
+package final class NodeContext: Sendable {
+    package let id: NodeID
+    package let layout: NodeLayout
+    package let clock: NodeClock
+    package let pool: BlockingPool
+    package let logger: Logger
+    let instance: InstanceID
+    let bootID: String
+    let settings: NodeSettings
+    let faults: FaultPoints
+    let makeSeed: @Sendable () -> [UInt8]
+
+    init(_ host: MachineHost) {
+        id = host.node
+        layout = host.layout
+        clock = host.clock
+        pool = host.pool
+        logger = host.logger
+        instance = host.instance
+        bootID = host.bootID
+        settings = host.settings
+        faults = host.faults
+        makeSeed = host.makeSeed
+    }
+
+    /// Handles changes until it is cancelled. A change that a store outage interrupts is handled again.
+    func follow<Subject: Sendable>(
+        _ changes: ChangeStream<Subject>, _ body: (Change<Subject>) async throws -> Void
+    ) async throws {
+        let iterator = changes.makeAsyncIterator()
+        while let change = try await overOutages({ try await iterator.next() }) {
+            try await overOutages { try await body(change) }
+        }
+    }
+
+    /// Repeats an idempotent step until the store responds.
+    @discardableResult
+    func overOutages<T>(_ body: () async throws -> T) async throws -> T {
+        var isLogged = false
+        while true {
+            do { return try await body() } catch let error as CoveyError where error.isOutage {
+                if !isLogged { logger.warning("the store is unavailable", metadata: ["error": "\(error)"]) }
+                isLogged = true
+                try await clock.sleep(.seconds(1))
+            }
+        }
+    }
+}
+
+/// The result of `body`, or nil if it throws ``ErrorCode/notFound``.
+func ifFound<T>(_ body: () async throws -> T) async throws -> T? {
+    do { return try await body() } catch let error as CoveyError where error.code == .notFound { return nil }
+}
+
+extension CoveyError {
+    /// Whether the store was unreachable, or the outcome of a write is unknown.
+    var isOutage: Bool { code == .unavailable || code == .outcomeUnknown }
+}
+
+extension InstanceID {
+    /// The uid and gid of a slot's VMM. Each instance has 65,536, far above those of users.
+    func user(slot: Int) -> UInt32 {
+        let number = UInt32(description, radix: 16) ?? 0
+        return 0x6000_0000 + (number % 8192) * 65536 + UInt32(slot % 65536)
+    }
+
+    /// The uid of the processes that hold template memory: the last slot, which no VM gets.
+    package var memoryKeeperUser: UInt32 { user(slot: 65535) }
+}

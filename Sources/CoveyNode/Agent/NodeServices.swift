@@ -1,0 +1,58 @@
+internal import CoveyStore
+
+/// Builds the node-wide components from the host's adapters. Only assembly code reads it.
+final class NodeServices: Sendable {
+    let host: MachineHost
+    let node: NodeContext
+    let machines: NodeMachines
+    let drivers: Drivers
+    let channels: ExecChannels
+    let hostKeys: HostKeys
+    let networks: NetworkController
+    let volumeDisks: VolumeDisks
+    let layers: DiskLayers
+    let templates: Templates
+    let snapshotFiles: SnapshotFiles
+    let cloner: DiskCloner
+    let spool: UploadSpool
+    let builder: ArtifactBuilder
+    let artifacts: LocalArtifacts
+    let copyGuests: CopyGuests
+    let artifactCopies = ArtifactCopies()
+    let loans = DiskLoans()
+    let volumeGate = VolumeGate()
+    let visits = MachineVisits()
+    let early = EarlyOperations()
+
+    init(_ host: MachineHost) {
+        let repositories = host.repositories
+        self.host = host
+        node = NodeContext(host)
+        machines = NodeMachines(repositories.machines, on: node.id)
+        drivers = Drivers(all: host.drivers, node: node)
+        channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock)
+        hostKeys = HostKeys(node: node, generate: host.makeHostKey)
+        networks = NetworkController(
+            node, records: repositories.networks, nodes: repositories.nodes, machines: machines, host: host.network,
+            names: host.names)
+        volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
+        layers = DiskLayers(node, disks: host.disks, images: host.images)
+        templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)
+        snapshotFiles = SnapshotFiles(
+            node, records: repositories.snapshots, disks: host.disks, layers: layers,
+            memories: SnapshotMemories(node, drivers: drivers))
+        cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
+        spool = UploadSpool(node: node, images: repositories.images, kernels: repositories.kernels)
+        builder = ArtifactBuilder(
+            node, spool: spool, records: repositories.images, images: host.images, kernels: host.kernels,
+            catalogs: host.catalogs, cloner: cloner)
+        artifacts = LocalArtifacts(
+            node, repositories: repositories, images: host.images, kernels: host.kernels, builder: builder,
+            spool: spool, copies: artifactCopies)
+        copyGuests = CopyGuests(
+            CopyGuestLauncher(
+                node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,
+                disks: host.disks, drivers: drivers, guests: host.guests, supervisor: host.supervisor),
+            logger: node.logger)
+    }
+}

@@ -1,0 +1,118 @@
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import Logging
+
+/// The immutable layers below a node's root disks, which forks and snapshots share.
+final class DiskLayers: Sendable {
+    /// Each layer, volume and interface takes one of the descriptors that the guard can pass to a VMM.
+    private static let maximumDescriptors = 28
+
+    /// Nil if this node's root disks cannot have layers.
+    let disks: (any LayeringDiskStore)?
+    private let node: NodeContext
+    private let images: any ImageLibrary
+    private let chainLock = Turns<Int>()
+    private let mergeLock = Turns<Int>()
+
+    init(_ node: NodeContext, disks: any MachineDiskStore, images: any ImageLibrary) {
+        self.node = node
+        self.disks = disks as? any LayeringDiskStore
+        self.images = images
+    }
+
+    /// Runs `body` while nothing else changes which layers the disks use.
+    func withChainsLocked<T: Sendable>(_ body: () async throws -> T) async throws -> T {
+        try await chainLock.run(0, body)
+    }
+
+    /// Turns a VM's disk into a layer below itself and the disk at `path`. Idempotent within one run.
+    func freeze(_ machine: VirtualMachine, for template: TemplateID, sharingWith path: String) async throws {
+        guard let base = machine.spec.imageID, let disks else { return }
+        let image = try await images.image(base)
+        let disk = node.layout.disk(machine.metadata.id)
+        let layer = node.layout.layer(template, run: machine.status.runGeneration)
+        try await withChainsLocked {
+            if try await !disks.layers(at: disk).contains(layer) {
+                _ = try await disks.putLayer(at: disk, as: layer, over: image)
+            }
+            try await disks.share(disk, with: path, over: image)
+        }
+    }
+
+    /// Creates a VM's disk on the layers of a snapshot or template.
+    func share(_ template: TemplateID, with id: MachineID, over image: StoredImage) async throws {
+        guard let disks else { return }
+        let layout = node.layout
+        try await withChainsLocked {
+            let isSnapshot = try await !disks.layers(at: layout.snapshotDisk(template)).isEmpty
+            let source = isSnapshot ? layout.snapshotDisk(template) : layout.templateDisk(template)
+            try await disks.share(source, with: layout.disk(id), over: image)
+        }
+    }
+
+    /// Rebases a VM's disk onto merged layers. Returns the number of its layers.
+    func shorten(_ id: MachineID) async throws -> (before: Int, after: Int) {
+        guard let disks else { return (0, 0) }
+        let path = node.layout.disk(id)
+        return try await withChainsLocked { () async throws -> (before: Int, after: Int) in
+            let before = try await disks.layers(at: path).count
+            let after = before == 0 ? 0 : try await disks.shortenLayers(at: path)
+            return (before, after)
+        }
+    }
+
+    /// Merges a VM's layers from `newest` down. A node runs one merge at a time.
+    func merge(_ id: MachineID, from newest: String) async throws {
+        guard let disks else { return }
+        try await mergeLock.run(0) { try await disks.mergeLayers(at: node.layout.disk(id), from: newest) }
+    }
+
+    /// Errors: ``ErrorCode/exhausted`` if a VMM could not open one more layer.
+    func checkDepth(_ machine: VirtualMachine, _ writer: MachineWriter) async throws {
+        guard let depth = try await disks?.depth(at: node.layout.disk(machine.metadata.id)),
+            depth + machine.spec.networks.count + machine.spec.volumes.count >= Self.maximumDescriptors
+        else { return }
+        // This starts a merge, even if the daemon that started the VM did not count layers.
+        try await writer.updateStatus { $0.diskLayers = depth }
+        let name = machine.metadata.name
+        throw CoveyError(
+            .exhausted, "the disk of vm \(name) has reached the limit of \(depth) layers from forks and snapshots",
+            remedy: "layers are merged when there is free disk space: try again later, or stop the VM and create an "
+                + "image from its disk: covey image promote \(name) NAME",
+            resource: ResourceReference("vm", name))
+    }
+
+    /// Removes the layers that no disk uses; none if any disk cannot be read.
+    func collect() async throws {
+        guard let disks else { return }
+        let layout = node.layout
+        try await withChainsLocked {
+            let (present, machines, templates, snapshots) = try await node.pool.run {
+                (
+                    try listStems(layout.layers), try listFolder(layout.machines), try listStems(layout.templates),
+                    try listStems(layout.snapshots)
+                )
+            }
+            guard !present.isEmpty else { return }
+            var paths = machines.compactMap { MachineID($0) }.map(layout.disk)
+            paths += templates.compactMap { TemplateID($0) }.map(layout.templateDisk)
+            paths += snapshots.compactMap { TemplateID($0) }.map(layout.snapshotDisk)
+            var used: Set<String> = []
+            do {
+                for path in paths { used.formUnion(try await disks.layers(at: path)) }
+            } catch let error where !(error is CancellationError) {
+                return node.logger.error("cannot collect unused disk layers", metadata: ["error": "\(error)"])
+            }
+            for name in present.sorted() where !used.contains("\(layout.layers)/\(name)") {
+                try await disks.dropLayer("\(layout.layers)/\(name)")
+            }
+        }
+    }
+}
+
+/// The names in a directory, without their extensions. Blocks.
+func listStems(_ directory: String) throws -> Set<String> {
+    Set(try listFolder(directory).map { String($0.prefix { $0 != "." }) })
+}

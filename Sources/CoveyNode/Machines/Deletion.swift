@@ -1,0 +1,44 @@
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+
+/// Removes a VM from the host and the store, from any state. Every step is idempotent.
+struct Deletion {
+    let vm: MachineContext
+    let hooks: Hooks
+    let cleanup: RunCleanup
+    let operations: OperationsHook
+    let copyGuests: CopyGuests
+    let channels: ExecChannels
+    let disks: any MachineDiskStore
+    let templates: Templates
+    let snapshots: SnapshotFiles
+    let layers: DiskLayers
+    let visits: MachineVisits
+
+    func delete(_ machine: VirtualMachine) async throws {
+        try await vm.move(to: .deleting)
+        try vm.faults.reach("delete.recorded")
+        try await copyGuests.abort(vm.id)
+        await hooks.cancelJobs()
+        let setupError = vm.run?.state.setupError
+        await vm.slot.release()
+        try await cleanup.cleanUp(machine.status.runGeneration)
+        try vm.faults.reach("delete.cleaned")
+        try await channels.finishAll(vm.id, code: machine.status.exitCode ?? 137, reason: setupError)
+        try await channels.forget(vm.id)
+        try await disks.remove(at: vm.layout.disk(vm.id))
+        try vm.faults.reach("delete.disk")
+        try await vm.pool.run { [vm] in try removeTree(vm.layout.folder(vm.id)) }
+        let owned = [machine.status.forking, machine.status.suspended?.template, machine.pendingFork?.template]
+        for case let template? in owned { try await templates.remove(template) }
+        if let request = machine.pendingFork, request.isSnapshot { try await snapshots.abandon(request.template) }
+        try await layers.collect()
+        try vm.faults.reach("delete.folder")
+        try await vm.store.remove()
+        visits.forget(vm.id)
+        try vm.faults.reach("delete.removed")
+        try await operations.finishAfterDeletion()
+    }
+}

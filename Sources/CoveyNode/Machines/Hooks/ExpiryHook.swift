@@ -1,0 +1,64 @@
+internal import CoveyModel
+internal import CoveyStore
+
+/// Deletes a VM when its TTL expires, and warns beforehand.
+final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
+    private static let condition = "Expiring"
+
+    private let vm: MachineContext
+    /// Whether the deletion was refused in this turn.
+    private var isRefused = false
+
+    init(_ vm: MachineContext) { self.vm = vm }
+
+    func preplan() { isRefused = false }
+
+    /// A VM that cannot be deleted is managed as if it had no TTL.
+    func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
+        guard action == .expire, isRefused else { return action }
+        return MachinePlanner(backoff: vm.settings.backoff)
+            .planLife(machine.spec, machine.status, presence: vm.slot.presence, now: vm.clock.now())
+    }
+
+    func expire(_ machine: VirtualMachine) async throws {
+        do {
+            try await vm.store.updateSpec { [now = vm.clock.now()] spec in
+                // The TTL may have been extended.
+                guard let instant = spec.expiresAt, now >= instant else { return }
+                guard !spec.protected else {
+                    throw CoveyError(.conflict, "it is protected against deletion", remedy: "covey vm protect --off")
+                }
+                spec.wanted = .stopped
+                spec.deleting = true
+            }
+            try vm.faults.reach("expire.recorded")
+        } catch let error as CoveyError where error.code == .conflict || error.code == .denied {
+            isRefused = true
+            try await vm.setCondition(
+                Self.condition, .yes, reason: "Refused", "the TTL has expired, but the VM is kept: \(error.message)",
+                current: machine)
+        }
+    }
+
+    func reconcile(_ machine: VirtualMachine) async throws {
+        guard !machine.spec.deleting else { return }
+        guard let instant = machine.spec.expiresAt else {
+            return try await vm.clearCondition(Self.condition, current: machine)
+        }
+        let (now, uptime) = (vm.clock.now(), vm.clock.uptime())
+        guard now < instant else {
+            // It expired after the planner ran.
+            if !isRefused { vm.post(Reconcile()) }
+            return
+        }
+        let left = instant.since(now)
+        guard left <= MachineLife.expiryWarning else {
+            vm.alarms.wake(by: uptime + left - MachineLife.expiryWarning)
+            return try await vm.clearCondition(Self.condition, current: machine)
+        }
+        vm.alarms.wake(by: uptime + left)
+        try await vm.setCondition(
+            Self.condition, .yes, reason: "TTL", "the VM will be deleted when its TTL expires at \(instant)",
+            current: machine)
+    }
+}

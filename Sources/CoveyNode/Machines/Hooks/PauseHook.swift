@@ -1,0 +1,69 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// Pauses and resumes a run's vCPUs.
+final class PauseHook: ReconcileHook {
+    private static let limit = Duration.seconds(10)
+
+    private let vm: MachineContext
+    private let operations: OperationsHook
+    private var clockUpdate: Task<Void, Never>?
+
+    init(_ vm: MachineContext, operations: OperationsHook) {
+        self.vm = vm
+        self.operations = operations
+    }
+
+    /// A failure has been reported to its operation by now.
+    func reconcile(_ machine: VirtualMachine) { vm.run?.note(.pauseFailed(nil)) }
+
+    /// If the VMM cannot pause, the operation fails and the desired state returns to running.
+    func pause(_ machine: VirtualMachine) async throws {
+        guard let run = vm.run else { return }
+        do {
+            guard let vmm = run.vmm as? any PausableVMM else {
+                throw CoveyError(
+                    .unsupported, "VMs of the \(run.vmm.handle.driver.rawValue) driver cannot be paused",
+                    remedy: "stop the VM, or create it with another --driver",
+                    resource: ResourceReference("vm", machine.metadata.name))
+            }
+            try await withDeadline(Self.limit, "pausing the VM") { try await vmm.pause() }
+        } catch let error where !error.stopsWorker {
+            let problem = CoveyError.wrapping(error)
+            vm.logger.warning("pause failed", metadata: ["error": "\(problem)"])
+            run.note(.pauseFailed(problem))
+            try await operations.refresh()
+            return try await vm.store.updateSpec { $0.cancelPause() }
+        }
+        run.setPaused(true)
+        try vm.faults.reach("pause.stopped")
+        try await vm.move(to: .paused)
+    }
+
+    /// Resumes the vCPUs and sets the guest's clock, which was paused with them.
+    func resume(_ machine: VirtualMachine) async throws {
+        guard let run = vm.run else { return }
+        let now = vm.clock.uptime()
+        try await withDeadline(Self.limit, "resuming the VM") { try await run.vmm.resume() }
+        run.setPaused(false)
+        // A VM taken from a pool runs for the first time, so its start timeout begins now.
+        if run.state.cpusStartedAt == nil, machine.status.needsIdentity { run.note(.cpusStarted(at: now)) }
+        if let session = run.session, session.hello.abilities.contains(.clock) {
+            clockUpdate?.cancel()
+            clockUpdate = run.spawn { [vm] in
+                do {
+                    try await withDeadline(PauseHook.limit, "setting the guest's clock") {
+                        try await session.setClock(vm.clock.now())
+                    }
+                } catch {
+                    vm.logger.info("cannot set the guest's clock after a pause", metadata: ["error": "\(error)"])
+                }
+            }
+        }
+        try await vm.move(to: .running)
+    }
+}

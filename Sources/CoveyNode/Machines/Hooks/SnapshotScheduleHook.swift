@@ -1,0 +1,74 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveyVMM
+internal import Logging
+
+/// Requests scheduled snapshots, and removes those beyond the retention count.
+final class SnapshotScheduleHook: ReconcileHook {
+    private static let condition = "SnapshotsFail"
+    private static let retryDelay = Duration.seconds(300)
+
+    private let vm: MachineContext
+    /// When the next snapshot is due, on the monotonic clock; nil if that must be computed.
+    private var due: (schedule: SnapshotSchedule, at: Duration)?
+
+    init(_ vm: MachineContext) { self.vm = vm }
+
+    func reconcile(_ machine: VirtualMachine) async throws {
+        guard !machine.spec.deleting, let schedule = machine.spec.snapshots else {
+            due = nil
+            return
+        }
+        guard let run = vm.run, run.state.isServing, !run.state.isGoingDown, !run.state.isSaving,
+            machine.status.phase == .running, machine.spec.wanted == .running, machine.spec.hold == nil,
+            machine.pendingFork == nil
+        else { return }
+        let (now, uptime) = (vm.clock.now(), vm.clock.uptime())
+        if let due, due.schedule == schedule, due.at > uptime { return vm.alarms.wake(by: due.at) }
+        let (snapshots, labels) = (vm.store.snapshots, [SnapshotSchedule.label: "\(vm.id)"])
+        let taken = try await snapshots.list(labels: labels).items
+            .filter { !$0.spec.deleting && $0.status.state == .ready }
+            .sorted { $0.moment < $1.moment }
+        for old in taken.dropLast(schedule.keep) {
+            _ = try await snapshots.requestRemoval(
+                old.metadata.id, node: vm.node.id, requestID: "schedule-\(old.metadata.id)")
+        }
+        var left = taken.last.map { schedule.every - now.since($0.moment) } ?? .zero
+        if left <= .zero {
+            do {
+                let drivers = run.vmm is any TemplateVMM ? [run.vmm.handle.driver] : []
+                _ = try await snapshots.create(
+                    of: vm.id, name: nil, labels: labels, drivers: drivers,
+                    requestID: "schedule-\(vm.id)-\(now.milliseconds)")
+                left = schedule.every
+            } catch let error as CoveyError where !error.isOutage {
+                vm.logger.warning("scheduled snapshot failed", metadata: ["error": "\(error)"])
+                try await report(error, reason: "Refused", machine)
+                left = Self.retryDelay
+            }
+        }
+        due = (schedule, uptime + left)
+        vm.alarms.wake(by: uptime + left)
+    }
+
+    func snapshotSucceeded() async throws {
+        due = nil
+        try await vm.clearCondition(Self.condition, current: try await vm.store.load())
+    }
+
+    /// Reports the failure and retries soon, if the VM has a schedule.
+    func snapshotFailed(_ error: CoveyError) async throws {
+        guard let schedule = due?.schedule else { return }
+        due = (schedule, vm.clock.uptime() + Self.retryDelay)
+        try await report(error, reason: "Failed", try await vm.store.load())
+    }
+
+    private func report(_ error: CoveyError, reason: String, _ machine: VirtualMachine) async throws {
+        try await vm.setCondition(
+            Self.condition, .yes, reason: reason, "no snapshot was taken: \(error.message)", current: machine)
+    }
+}
+
+extension Snapshot {
+    fileprivate var moment: Timestamp { status.takenAt ?? metadata.createdAt }
+}

@@ -1,0 +1,58 @@
+internal import CoveyGuestProtocol
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+
+/// Checks that a running VM can be forked or snapshotted, before anything is paused.
+struct ForkPreflight {
+    /// Each copy is assumed to change one part in this many of its memory.
+    private static let dirtyDivisor: Int64 = 8
+    private static let vmmOverhead = ByteCount.mebibytes(48)
+
+    let vm: MachineContext
+    let saved: SavedMemory
+    let drivers: Drivers
+    let layers: DiskLayers
+    let memoryLeft: @Sendable () throws -> ByteCount?
+    let checkHost: @Sendable (StartNeeds) throws -> Void
+
+    func check(
+        _ machine: VirtualMachine, _ run: ActiveRun, _ session: any GuestSession, _ request: ForkRequest
+    ) async throws -> (any TemplateVMM, RunRecord) {
+        let handle = run.vmm.handle
+        try machine.checkForkable(drivers: [handle.driver])
+        let (vmm, record) = try await saved.checkSavable(machine, run)
+        guard let vmm = vmm as? any TemplateVMM, let disks = layers.disks else {
+            throw CoveyError(
+                .unsupported, "VMs of the \(handle.driver.rawValue) driver cannot be forked",
+                remedy: "create the VM with another --driver")
+        }
+        guard session.hello.abilities.isSuperset(of: [.hold, .fork]) else {
+            throw CoveyError.agentTooOld(
+                to: "give a copied VM its own identity",
+                remedy: "restart the VM with a kernel imported by this version of Covey")
+        }
+        if let obstacle = try await drivers.obstacle(toRestoring: record, under: handle.accelerator) {
+            throw CoveyError(
+                .unsupported, "vm \(machine.metadata.name) cannot be forked: \(obstacle)", remedy: "restart the VM")
+        }
+        try await disks.checkLayers(at: vm.layout.disk(vm.id))
+        try await layers.checkDepth(machine, vm.store)
+        try await checkMemory(for: request.names.count, of: machine)
+        // The VM is down until its next run has started, so that start must not fail on a host check.
+        let needs = StartNeeds(folder: vm.layout.machines, files: [], hasInterfaces: !machine.spec.networks.isEmpty)
+        try await vm.pool.run { try checkHost(needs) }
+        return (vmm, record)
+    }
+
+    private func checkMemory(for copies: Int, of machine: VirtualMachine) async throws {
+        let each = Self.vmmOverhead.bytes + machine.spec.memory.bytes / Self.dirtyDivisor
+        guard let left = try await vm.pool.run({ try memoryLeft() }), left.bytes / each < copies else { return }
+        throw CoveyError(
+            .exhausted,
+            "the host has memory for \(left.bytes / each) copies of vm \(machine.metadata.name), but \(copies) were "
+                + "requested: \(left.rounded) available, \(ByteCount(each).rounded) needed for each",
+            remedy: "stop other VMs, or request fewer copies")
+    }
+}

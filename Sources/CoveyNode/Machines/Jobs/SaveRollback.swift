@@ -1,0 +1,69 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// Lets a VM keep running after a suspend, fork or snapshot has failed, and reports the failure.
+struct SaveRollback {
+    let vm: MachineContext
+    let saved: SavedMemory
+    let templates: Templates
+    let snapshots: SnapshotRecorder
+    let operations: OperationsHook
+
+    /// Fails the request that the spec has now, which may have changed during the save.
+    func failSave(_ error: CoveyError) async throws {
+        let machine = try await vm.store.load()
+        if let request = machine.pendingFork, !machine.spec.endsSuspended {
+            try await failFork(request, error)
+        } else {
+            try await failSuspend(machine, error)
+        }
+    }
+
+    func failFork(_ request: ForkRequest, _ error: CoveyError) async throws {
+        vm.logger.warning("fork or snapshot failed", metadata: ["error": "\(error)"])
+        reconnect()
+        try await resumeGuest()
+        try await saved.remove()
+        try await templates.remove(request.template)
+        if request.isSnapshot { try await snapshots.fail(request, error) }
+        try vm.faults.reach("fork.refused")
+        try await vm.store.record(ForkOutcome(template: request.template, error: error))
+    }
+
+    func failSuspend(_ machine: VirtualMachine, _ error: CoveyError) async throws {
+        vm.logger.warning("suspend failed", metadata: ["error": "\(error)"])
+        try await saved.remove()
+        vm.run?.note(.suspendFailed(error))
+        reconnect()
+        if machine.spec.wanted != .paused { try await resumeGuest() }
+        // During a host shutdown, the VM is stopped instead.
+        if machine.spec.hold != nil { return }
+        try await operations.refresh()
+        try await vm.store.updateSpec { $0.cancelSuspend() }
+    }
+
+    private func reconnect() {
+        vm.run?.session?.listen(true)
+        vm.run?.link.pause(false)
+    }
+
+    private func resumeGuest() async throws {
+        guard let run = vm.run else { return }
+        try await withDeadline(.seconds(10), "resuming the VM") { try await run.vmm.resume() }
+        run.setPaused(false)
+        guard let session = run.session, session.hello.abilities.contains(.hold) else { return }
+        var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
+        request.sharesMemory = try await run.sharesMemory()
+        do {
+            try await session.thaw(request, within: .seconds(10))
+        } catch let error as CoveyError where error.code == .unavailable {
+            // A save may close the channel.
+            vm.logger.info("the next session will resume the guest's processes", metadata: ["error": "\(error)"])
+            await run.link.giveUp(session)
+        }
+    }
+}

@@ -1,0 +1,114 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+
+/// A life-cycle feature of a VM. It conforms to one refinement for each point at which it wants to be called.
+protocol MachineHook {}
+
+/// Receives every message of the worker, and picks out its own by type.
+protocol MessageHook: MachineHook {
+    func handle(_ message: any WorkerMessage) async throws
+}
+
+/// Runs in every turn, after the messages and before the planner.
+protocol PreplanHook: MachineHook {
+    func preplan() async throws
+}
+
+/// Can replace the planner's decision.
+protocol PlanHook: MachineHook {
+    func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction
+}
+
+/// Advances multi-step work in every turn, before operations are settled.
+protocol ProgressHook: MachineHook {
+    /// Returns whether it changed the VM's record.
+    func advance(_ machine: VirtualMachine) async throws -> Bool
+}
+
+/// Runs at the end of every turn. It must be idempotent.
+protocol ReconcileHook: MachineHook {
+    func reconcile(_ machine: VirtualMachine) async throws
+}
+
+/// Prepares the host after a run's intent is stored, and before its VMM is launched.
+protocol PrestartHook: MachineHook {
+    func prestart(_ launch: inout Launch) async throws
+}
+
+/// Adds to the configuration of a guest that has just booted.
+protocol GuestConfigurationHook: MachineHook {
+    func configure(
+        _ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities) async throws
+}
+
+/// Is told of the milestones of a run.
+protocol RunObserver: MachineHook {
+    func observe(_ milestone: RunMilestone, of run: ActiveRun)
+}
+
+/// Cleans up after a VMM is gone. It must be idempotent and need no state: another daemon may have started the run.
+protocol PoststopHook: MachineHook {
+    func poststop(_ handle: MachineHandle) async throws
+}
+
+enum RunMilestone {
+    /// The VMM was launched or adopted. Hooks reset their per-run state here.
+    case attached
+    /// A session with the guest agent has opened.
+    case connected(GuestHello)
+    /// A booted guest has accepted its configuration.
+    case configured(VirtualMachine)
+    /// The processes of a restored guest run again.
+    case thawed(VirtualMachine)
+}
+
+/// A VMM that is about to be launched.
+struct Launch {
+    /// The VM, with the devices of this run.
+    let machine: VirtualMachine
+    /// The memory to restore; nil for a boot.
+    let restored: KeptRun?
+    /// Whether that memory still has the addresses of the VM that it was copied from.
+    let hasForeignAddresses: Bool
+    /// Runs if the start fails.
+    let undo: UndoList
+    let stopwatch: Stopwatch
+    var plan: LaunchPlan
+}
+
+/// A worker's hooks, by the point at which they are called.
+final class Hooks {
+    let message: [any MessageHook]
+    let preplan: [any PreplanHook]
+    let plan: [any PlanHook]
+    let progress: [any ProgressHook]
+    let reconcile: [any ReconcileHook]
+    let prestart: [any PrestartHook]
+    let guestConfiguration: [any GuestConfigurationHook]
+    let poststop: [any PoststopHook]
+    private let observers: [any RunObserver]
+    private let jobs: [any MachineJob]
+
+    init(_ all: [any MachineHook]) {
+        message = all.compactMap { $0 as? any MessageHook }
+        preplan = all.compactMap { $0 as? any PreplanHook }
+        plan = all.compactMap { $0 as? any PlanHook }
+        progress = all.compactMap { $0 as? any ProgressHook }
+        reconcile = all.compactMap { $0 as? any ReconcileHook }
+        prestart = all.compactMap { $0 as? any PrestartHook }
+        guestConfiguration = all.compactMap { $0 as? any GuestConfigurationHook }
+        poststop = all.reversed().compactMap { $0 as? any PoststopHook }
+        observers = all.compactMap { $0 as? any RunObserver }
+        jobs = all.compactMap { $0 as? any MachineJob }
+    }
+
+    func announce(_ milestone: RunMilestone, of run: ActiveRun) {
+        for observer in observers { observer.observe(milestone, of: run) }
+    }
+
+    func cancelJobs() async {
+        for job in jobs { await job.cancel() }
+    }
+}

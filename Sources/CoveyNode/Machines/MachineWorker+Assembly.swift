@@ -1,0 +1,80 @@
+internal import CoveyStore
+
+extension MachineWorker {
+    /// Wires up a worker. This is the only place that knows every hook and job.
+    init(_ vm: MachineContext, services: NodeServices, extraHooks: [any MachineHook]) {
+        let (host, drivers, layers) = (services.host, services.drivers, services.layers)
+        let (templates, files, channels) = (services.templates, services.snapshotFiles, services.channels)
+        let (networks, volumes) = (services.networks, services.volumeDisks)
+        let saved = SavedMemory(vm: vm, drivers: drivers, templates: templates, snapshots: files)
+        let operations = OperationsHook(vm, snapshots: files)
+        let schedule = SnapshotScheduleHook(vm)
+        let expiry = ExpiryHook(vm)
+        let pause = PauseHook(vm, operations: operations)
+        let boot = HostBootHook(vm: vm)
+        let shares = ShareServers(vm: vm, server: host.folders, supervisor: host.supervisor)
+        let clone = CloneJob(vm: vm, cloner: services.cloner, operations: operations)
+        let merge = MergeJob(vm, layers: layers)
+        let snapshots = SnapshotRecorder(
+            vm: vm, saved: saved, files: files, layers: layers, loans: services.loans, merge: merge, schedule: schedule)
+        let fork = ForkJob(
+            vm, saved: saved, templates: templates, files: files, snapshots: snapshots,
+            copies: ForkCopies(vm: vm, machines: services.machines))
+        let rollback = SaveRollback(
+            vm: vm, saved: saved, templates: templates, snapshots: snapshots, operations: operations)
+        let suspend = SuspendJob(vm: vm, saved: saved, rollback: rollback)
+        let capture = CaptureJob(
+            vm, saved: saved, templates: templates, files: files, layers: layers, rollback: rollback, fork: fork,
+            preflight: ForkPreflight(
+                vm: vm, saved: saved, drivers: drivers, layers: layers, memoryLeft: host.memoryLeft,
+                checkHost: host.preflight))
+
+        // Hooks are called in this order, and cleaned up in the reverse order.
+        let registered: [any MachineHook] = [
+            operations,
+            DisksHook(vm: vm, volumes: volumes),
+            NetworkHook(vm: vm, networks: networks),
+            RunDirectoryHook(vm: vm),
+            SharesHook(vm, servers: shares),
+            HostnameHook(vm, networks: networks),
+            HotplugHook(vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images)),
+            HealthHook(vm),
+            clone,
+            fork,
+            merge,
+            capture,
+            suspend,
+            pause,
+            boot,
+            expiry,
+            IdleHook(vm, networks: networks, visits: services.visits),
+            schedule,
+        ]
+        let hooks = Hooks(registered + extraHooks)
+
+        let cleanup = RunCleanup(vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels)
+        let runner = RunSupervisor(
+            vm, hooks: hooks, cleanup: cleanup, channels: channels, guests: host.guests, supervisor: host.supervisor,
+            operations: operations,
+            setup: GuestSetup(vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts))
+        let starter = RunStarter(
+            vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,
+            operations: operations,
+            preparation: StartPreparation(
+                vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
+                copyGuests: services.copyGuests.launcher, drivers: drivers, disks: host.disks, layers: layers,
+                merge: merge, hostKeys: services.hostKeys, checkHost: host.preflight))
+        let deletion = Deletion(
+            vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
+            channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
+            visits: services.visits)
+        self.init(
+            vm: vm, hooks: hooks, runner: runner,
+            recovery: Recovery(
+                vm: vm, runner: runner, cleanup: cleanup, saved: saved, operations: operations, boot: boot,
+                early: services.early, drivers: drivers, supervisor: host.supervisor),
+            actions: MachineActions(
+                vm: vm, starter: starter, runner: runner, pause: pause, expiry: expiry, suspend: suspend,
+                capture: capture, clone: clone, deletion: deletion))
+    }
+}

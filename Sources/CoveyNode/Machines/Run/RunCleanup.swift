@@ -1,0 +1,171 @@
+internal import CoveyGuestProtocol
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// Ends a run: stores why it ended, and then removes what it left on the host.
+final class RunCleanup {
+    struct EndedRun {
+        let generation: Int64
+        let end: RunEnd
+        /// Nil if the VMM's exit status is unknown.
+        let exit: ProcessExit?
+        /// The exit code of the main process.
+        let code: Int32?
+    }
+
+    /// How long a killed VMM may take to exit.
+    static let killLimit = Duration.seconds(20)
+
+    private let vm: MachineContext
+    private let hooks: Hooks
+    private let drivers: Drivers
+    private let disks: any MachineDiskStore
+    private let channels: ExecChannels
+    /// A run whose end is not stored yet.
+    private(set) var unrecorded: EndedRun?
+
+    init(_ vm: MachineContext, hooks: Hooks, drivers: Drivers, disks: any MachineDiskStore, channels: ExecChannels) {
+        self.vm = vm
+        self.hooks = hooks
+        self.drivers = drivers
+        self.disks = disks
+        self.channels = channels
+    }
+
+    /// Handles the exit of the current run's VMM.
+    func finish(_ run: ActiveRun, _ exit: ProcessExit?) async throws {
+        await drainOutput(run)
+        let ended = EndedRun(generation: run.generation, end: run.state.end(exit), exit: exit, code: run.state.exitCode)
+        unrecorded = ended
+        await vm.slot.release()
+        try await finish(ended)
+    }
+
+    func finish(_ ended: EndedRun) async throws {
+        try vm.faults.reach("end.seen")
+        try await record(ended)
+        unrecorded = nil
+        try vm.faults.reach("end.recorded")
+        try await cleanUp(ended.generation)
+        try vm.faults.reach("end.cleaned")
+        try await conclude()
+    }
+
+    func destroyUnresponsive(_ machine: VirtualMachine, because end: RunEnd) async throws {
+        try await vm.store.updateStatus { [now = vm.clock.now()] status in
+            try status.move(to: .stopping)
+            status.lastEnd = end
+            status.endedAt = now
+        }
+        try await cleanUp(machine.status.runGeneration)
+        try await conclude()
+    }
+
+    /// Removes everything that a run left on the host. It is idempotent, and needs no response from the VMM.
+    func cleanUp(_ generation: Int64) async throws {
+        guard generation > 0 else { return }
+        let handle = handle(of: generation)
+        let driver = try drivers.named(handle.driver)
+        try await withDeadline(Self.killLimit, "removing the VMM") { try await driver.destroy(handle) }
+        for hook in hooks.poststop { try await hook.poststop(handle) }
+        let (layout, id) = (vm.layout, vm.id)
+        try await vm.pool.run {
+            try removeTree(layout.runFolder(id, generation))
+            try removeFile(layout.memoryFile(id, generation))
+        }
+        try await disks.release(at: layout.disk(id))
+        if case .unreadable = HandleFile.read(layout.handle(id)) {
+            // It is kept for inspection, under a name that no run uses.
+            _ = try await vm.pool.run { try moveAside(layout.handle(id)) }
+        } else {
+            try await vm.pool.run { try removeFile(layout.handle(id)) }
+        }
+        try vm.faults.reach("clean.files")
+        vm.slot.update { $0.isUnresponsive = false }
+        try await vm.store.removeRun(generation)
+    }
+
+    /// Stores the final phase of a run that has been cleaned up.
+    func conclude() async throws {
+        let machine = try await vm.store.updateStatus { status in
+            guard status.phase == .stopping || status.phase == .unknown else { return }
+            let failed = [.crashed, .vmmDied, .unhealthy].contains(status.lastEnd)
+            try status.move(to: failed ? .failed : .stopped)
+            status.pid = nil
+        }
+        // Execs continue when saved memory is restored.
+        if machine.status.isKept { return }
+        try await channels.finishAll(vm.id, code: machine.status.exitCode ?? 137)
+    }
+
+    /// The stored handle of a run, or one derived from the VM's id and the generation.
+    func handle(of generation: Int64) -> MachineHandle {
+        let (layout, id) = (vm.layout, vm.id)
+        if case .handle(let handle) = HandleFile.read(layout.handle(id)), handle.runGeneration == generation {
+            return handle
+        }
+        let plan = LaunchPlan(
+            machine: id, name: "", instance: vm.node.instance, runGeneration: generation, accelerator: .auto, cpus: 1,
+            memory: ByteCount(0), kernel: "", initramfs: "", disks: [], runFolder: layout.runFolder(id, generation),
+            memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id), user: 0)
+        return MachineHandle(
+            plan: plan, driver: drivers.all.first?.name ?? .qemu,
+            process: ProcessIdentity(pid: 0, startTime: 0, bootID: ""))
+    }
+
+    private func drainOutput(_ run: ActiveRun) async {
+        // A save stops reading from the session.
+        run.session?.listen(true)
+        guard let main = run.recorder(of: mainExecID) else { return }
+        do {
+            // The recorder's own message would arrive after the run is gone.
+            let code = try await withDeadline(.seconds(2), "recording the last output") { await main.value }
+            if let code { run.note(.mainExited(code)) }
+        } catch {
+            vm.logger.debug("the last output was not recorded", metadata: ["error": "\(error)"])
+        }
+    }
+
+    private func record(_ ended: EndedRun) async throws {
+        try await vm.store.updateStatus { [now = vm.clock.now(), stable = vm.settings.stableRun] status in
+            try status.move(to: .stopping)
+            status.lastEnd = ended.end
+            status.endedAt = now
+            status.pid = nil
+            if let code = ended.code { status.exitCode = code }
+            if let started = status.startedAt, now.since(started) > stable { status.restarts = 0 }
+            switch ended.end {
+            case .crashed:
+                status.lastError = CoveyError(
+                    .failure, "the guest reset unexpectedly: a kernel panic or a hard reset",
+                    remedy: "check the console log: covey logs --console")
+            case .vmmDied: status.lastError = CoveyError(.failure, "the VMM \(ended.exit.summary)")
+            case .unhealthy:
+                let reason = status.conditions.first { $0.type == "Healthy" && $0.state == .no }?.message
+                status.lastError = CoveyError(
+                    .failure, "health check failed: \(reason ?? "no reason reported")",
+                    remedy: "review the --health check: covey vm inspect")
+            case .programExited, .stopped, .poweredOff, .rebooted, .startFailed, .hostDown, .suspended:
+                status.lastError = nil
+            }
+            for type in ["Healthy", "Ready", "GuestReachable", "Handle", "RestartNeeded", Condition.shares] {
+                status.conditions.clear(type)
+            }
+        }
+    }
+}
+
+extension ProcessExit? {
+    /// For example `exited with status 1`.
+    var summary: String {
+        switch self {
+        case .exited(let status): "exited with status \(status)"
+        case .signalled(let signal): "was killed by signal \(signal)"
+        case nil: "exited with an unknown status"
+        }
+    }
+}

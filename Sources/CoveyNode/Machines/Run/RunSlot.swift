@@ -1,0 +1,36 @@
+internal import Synchronization
+
+/// Holds a VM's current run. The worker writes it, and API calls read it.
+final class RunSlot: Sendable {
+    struct State {
+        var run: ActiveRun?
+        /// Whether there is a VMM that could not be adopted.
+        var isUnresponsive = false
+        /// Whether the next turn first examines the host, as a new daemon would.
+        var needsRecovery = true
+        /// Until this is true, a nil ``run`` means nothing.
+        var hasTriedRecovery = false
+        /// Whether the VM was deleted or rebound.
+        var isGone = false
+    }
+
+    /// Notified after each turn, and when the guest becomes usable or unusable.
+    let changes = Signal()
+    private let current = Mutex(State())
+
+    var state: State { current.withLock { $0 } }
+
+    var presence: RunPresence {
+        let state = state
+        guard let run = state.run?.state else { return state.isUnresponsive ? .unresponsive : .none }
+        return .alive(paused: run.isPaused, unwell: run.isUnhealthy, ending: run.isGoingDown)
+    }
+
+    func update(_ change: @Sendable (inout State) -> Void) { current.withLock { change(&$0) } }
+
+    /// Releases the run without stopping its VMM.
+    func release() async {
+        await state.run?.release()
+        update { $0.run = nil }
+    }
+}

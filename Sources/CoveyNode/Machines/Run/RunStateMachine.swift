@@ -1,0 +1,251 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyVMM
+
+/// The state of one run, from the launch or adoption of its VMM to its exit. It has no clock and does no I/O.
+///
+/// All instants are on the monotonic clock.
+struct RunStateMachine: Sendable {
+    /// An input that can have effects.
+    enum Event: Sendable {
+        case vmm(VMMEvent)
+        case guest(GuestEvent)
+        /// A session was opened with a guest that was configured earlier.
+        case reconnected(isReady: Bool)
+        /// The response to ``Effect/loadRecord(isReady:)``.
+        case recordLoaded(isReady: Bool, wasReady: Bool, waitingFor: String)
+        case stopRequested(forced: Bool, because: RunEnd, grace: Duration)
+    }
+
+    /// A step for the ``RunSupervisor``. If one fails, the rest are skipped.
+    enum Effect: Hashable, Sendable {
+        case pauseLink(Bool)
+        case notifyWaiters
+        case closeSession
+        case forgetSession
+        case storeUnreachable(CoveyError)
+        /// Fail the running execs, unless an agent reconnects soon.
+        case awaitAgent
+        case loadRecord(isReady: Bool)
+        case storeStarting(String)
+        case storeProbeFailure(String)
+        case storeReady([TimelineStage])
+        case storeOOMKill(String)
+        case storeStopping
+        case shutDownGuest(within: Duration)
+        case kill
+        case wake(after: Duration)
+        case finish(ProcessExit?)
+    }
+
+    /// An input without effects: the result of something that the worker did.
+    enum Fact: Sendable {
+        /// The vCPUs ran for the first time.
+        case cpusStarted(at: Duration)
+        case paused(Bool)
+        case agentConnected(version: String?, startup: Duration?)
+        case awaits(GuestReadiness?)
+        case setupFailed(CoveyError)
+        case readyNotStored
+        case unhealthy(Bool)
+        case saving(Bool)
+        case pauseFailed(CoveyError?)
+        case suspendFailed(CoveyError?)
+        case mainExited(Int32)
+        /// The guest kills its processes at the deadline itself, and then needs time to flush its disks.
+        case guestEnforcesGrace
+        case killed
+    }
+
+    struct Stop: Hashable, Sendable {
+        /// When the VMM is killed.
+        var deadline: Duration
+        var because: RunEnd
+        var isKilled = false
+    }
+
+    /// How far the guest's workload is.
+    private enum Stage: Sendable {
+        case booting
+        case serving(since: Duration)
+        case ready(servingSince: Duration)
+    }
+
+    static let agentExited = CoveyError(
+        .unavailable, "the guest agent has exited", remedy: "the VM keeps running; restart it if the agent stays down")
+    private static let flushLimit = Duration.seconds(4)
+
+    private let attachedAt: Duration
+    private var stage = Stage.booting
+    private var awaited: GuestReadiness?
+    private var agentStartup: Duration?
+    private var pausedAt: Duration?
+    private var announcedEnd: RunEnd?
+    private var observedEnd: RunEnd?
+    /// Whether the guest announced a clean shutdown without saying which kind.
+    private var isOrderly = false
+
+    /// Nil for an adopted run.
+    private(set) var cpusStartedAt: Duration?
+    private(set) var agentConnectedAt: Duration?
+    private(set) var agentVersion: String?
+    /// The total of all completed pauses.
+    private(set) var pausedFor = Duration.zero
+    private(set) var stop: Stop?
+    private(set) var exitCode: Int32?
+    private(set) var notReadyReason: String?
+    private(set) var isUnhealthy = false
+    /// Whether a job is saving the memory.
+    private(set) var isSaving = false
+    private(set) var setupError: CoveyError?
+    private(set) var pauseError: CoveyError?
+    private(set) var suspendError: CoveyError?
+
+    init(at now: Duration) { attachedAt = now }
+
+    var isPaused: Bool { pausedAt != nil }
+    /// Whether the workload has started, so that execs can run.
+    var isServing: Bool { if case .booting = stage { false } else { true } }
+    /// Whether the VM meets ``MachineSpec/ready``.
+    var isReady: Bool { if case .ready = stage { true } else { false } }
+    var isGoingDown: Bool { announcedEnd != nil || isOrderly || observedEnd != nil || stop != nil || exitCode != nil }
+    /// Since when the vCPUs have run, as far as this daemon knows.
+    var begunAt: Duration { cpusStartedAt ?? attachedAt }
+
+    mutating func on(_ event: Event, at now: Duration) -> [Effect] {
+        switch event {
+        case .vmm(let event): return onVMM(event, at: now)
+        case .guest(let event): return onGuest(event, at: now)
+        case .reconnected(let isReady): return workloadStarted(isReady: isReady, at: now)
+        case .recordLoaded(let isReady, let wasReady, let waitingFor):
+            stage = .serving(since: now)
+            // An adopted run stays ready; the guest reports again what has changed since.
+            if isReady || wasReady && cpusStartedAt == nil || awaited == nil { return becomeReady(at: now) }
+            return [.notifyWaiters, .storeStarting(notReadyReason.map { "not ready yet: \($0)" } ?? waitingFor)]
+        case .stopRequested(let forced, let because, let grace):
+            guard let current = stop else {
+                stop = Stop(deadline: now + grace, because: because)
+                if forced || grace <= .zero { return [.storeStopping, .kill] }
+                return [.storeStopping, .wake(after: grace), .shutDownGuest(within: grace)]
+            }
+            guard !current.isKilled else { return [] }
+            if because == .stopped { stop?.because = because }
+            return forced || now >= current.deadline ? [.kill] : [.wake(after: current.deadline - now)]
+        }
+    }
+
+    mutating func note(_ fact: Fact, at now: Duration) {
+        switch fact {
+        case .cpusStarted(let at):
+            cpusStartedAt = at
+            pausedFor = .zero
+        case .paused(true): pausedAt = pausedAt ?? now
+        case .paused(false):
+            pausedFor += now - (pausedAt ?? now)
+            pausedAt = nil
+        case .agentConnected(let version, let startup):
+            agentVersion = version
+            guard agentConnectedAt == nil else { return }
+            agentConnectedAt = now
+            agentStartup = startup
+        case .awaits(let readiness): awaited = readiness
+        case .setupFailed(let error): setupError = error
+        case .readyNotStored: if case .ready(let since) = stage { stage = .serving(since: since) }
+        case .unhealthy(let value): isUnhealthy = value
+        case .saving(let value): isSaving = value
+        case .pauseFailed(let error): pauseError = error
+        case .suspendFailed(let error): suspendError = error
+        case .mainExited(let code): exitCode = code
+        case .guestEnforcesGrace: stop?.deadline += Self.flushLimit
+        case .killed: stop?.isKilled = true
+        }
+    }
+
+    /// Why the run ended, once its VMM has exited.
+    func end(_ exit: ProcessExit?) -> RunEnd {
+        if let stop { return stop.because }
+        if announcedEnd == .rebooted { return .rebooted }
+        if exitCode != nil { return .programExited }
+        // Some VMMs report every exit as a reset, so the guest's announcement wins.
+        if announcedEnd == .poweredOff { return .poweredOff }
+        if let observedEnd { return observedEnd == .crashed && isOrderly ? .rebooted : observedEnd }
+        return exit == .exited(0) ? .poweredOff : .vmmDied
+    }
+
+    /// Limits a planned action to what the run allows: only a kill interrupts a save, and nothing cancels a stop.
+    func constrain(_ planned: MachineAction, _ spec: MachineSpec) -> MachineAction {
+        var action = planned
+        if action == .suspend, spec.hold != nil, suspendError != nil {
+            action = .stop(forced: false, because: spec.wanted == .stopped ? .stopped : .hostDown)
+        }
+        switch action {
+        case .stop(forced: true, _), .delete: return action
+        case .stop, .markForDeletion, .expire: return isSaving ? .nothing : action
+        case .nothing, .wait, .copyDisk, .start, .acknowledgeStart, .suspend, .fork, .pause, .resume, .settle:
+            if isSaving { return .nothing }
+            return stop.map { .stop(forced: false, because: $0.because) } ?? action
+        }
+    }
+
+    private mutating func onVMM(_ event: VMMEvent, at now: Duration) -> [Effect] {
+        switch event {
+        case .paused, .resumed:
+            note(.paused(event == .paused), at: now)
+            return [.pauseLink(isPaused)]
+        case .guestPoweredOff: observedEnd = .poweredOff
+        case .guestReset: observedEnd = .crashed
+        case .guestChannel(let isOpen):
+            guard !isOpen, isServing, !isGoingDown else { break }
+            return [.closeSession, .forgetSession, .notifyWaiters, .storeUnreachable(Self.agentExited), .awaitAgent]
+        case .exited(let exit): return [.finish(exit)]
+        }
+        return []
+    }
+
+    private mutating func onGuest(_ event: GuestEvent, at now: Duration) -> [Effect] {
+        switch event {
+        case .configured, .execEnded, .health: break
+        case .started: return workloadStarted(isReady: false, at: now)
+        case .ready: return workloadStarted(isReady: true, at: now)
+        case .notReady(let reason):
+            guard !isReady else { break }
+            notReadyReason = reason
+            if isServing { return [.storeProbeFailure("not ready yet: \(reason)")] }
+        case .outOfMemory(let message): return [.storeOOMKill(message)]
+        case .rebooting: announcedEnd = .rebooted
+        case .goingDown: isOrderly = true
+        case .poweringOff: announcedEnd = announcedEnd ?? .poweredOff
+        case .ended(let error):
+            guard let error, !isGoingDown else { return [.forgetSession, .notifyWaiters] }
+            return [.forgetSession, .notifyWaiters, .storeUnreachable(error)]
+        }
+        return []
+    }
+
+    private mutating func workloadStarted(isReady: Bool, at now: Duration) -> [Effect] {
+        guard isServing else { return [.loadRecord(isReady: isReady)] }
+        // With nothing to wait for, a serving run is not ready only because storing that failed.
+        return isReady || awaited == nil ? becomeReady(at: now) : []
+    }
+
+    private mutating func becomeReady(at now: Duration) -> [Effect] {
+        guard case .serving(let since) = stage else { return [] }
+        stage = .ready(servingSince: since)
+        return [.notifyWaiters, .storeReady(timeline(servingAt: since, readyAt: now))]
+    }
+
+    private func timeline(servingAt: Duration, readyAt: Duration) -> [TimelineStage] {
+        guard let cpusStartedAt, let agentConnectedAt else { return [] }
+        let boot = agentConnectedAt - cpusStartedAt
+        // The guest's clock starts some time after its first instruction, so only its differences count.
+        let agent = min(agentStartup ?? .zero, boot)
+        var stages: [(String, Duration)] = [("kernel", boot - agent), ("agent", agent)]
+        switch awaited {
+        case .initSystem: stages.append(("init", readyAt - servingAt))
+        case .probe: stages.append(("probe", readyAt - servingAt))
+        case nil: break
+        }
+        stages.append(("ready", servingAt - agentConnectedAt))
+        return stages.map { TimelineStage(stage: $0, milliseconds: $1.wholeMilliseconds) }
+    }
+}

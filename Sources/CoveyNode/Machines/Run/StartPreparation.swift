@@ -1,0 +1,120 @@
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+
+/// The steps of a start that come before its intent is stored. They need no undo.
+final class StartPreparation {
+    struct Prepared {
+        let artifacts: BootArtifacts
+        let driver: any VMMDriver
+        let disk: RootDisk
+        /// The number of layers below the disk; nil for none.
+        let layers: Int?
+        let hostKey: HostKey
+    }
+
+    private let vm: MachineContext
+    private let artifacts: LocalArtifacts
+    private let volumes: VolumeDisks
+    private let loans: DiskLoans
+    private let copyGuests: CopyGuestLauncher
+    private let drivers: Drivers
+    private let disks: any MachineDiskStore
+    private let layers: DiskLayers
+    private let merge: MergeJob
+    private let hostKeys: HostKeys
+    private let checkHost: @Sendable (StartNeeds) throws -> Void
+    /// The start that is waiting for `covey cp`, and when it fails.
+    private var copyWait: (request: Int64, deadline: Duration)?
+
+    init(
+        _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks, loans: DiskLoans,
+        copyGuests: CopyGuestLauncher, drivers: Drivers, disks: any MachineDiskStore, layers: DiskLayers,
+        merge: MergeJob, hostKeys: HostKeys, checkHost: @escaping @Sendable (StartNeeds) throws -> Void
+    ) {
+        self.vm = vm
+        self.artifacts = artifacts
+        self.volumes = volumes
+        self.loans = loans
+        self.copyGuests = copyGuests
+        self.drivers = drivers
+        self.disks = disks
+        self.layers = layers
+        self.merge = merge
+        self.hostKeys = hostKeys
+        self.checkHost = checkHost
+    }
+
+    /// The image and kernel, once they and the volumes are usable. Until then it is nil, and the worker is woken later.
+    func awaitInputs(of machine: VirtualMachine) async throws -> BootArtifacts? {
+        guard let artifacts = try await artifacts.forBoot(of: machine) else { return nil }
+        switch try await volumes.availability(for: machine) {
+        case .ready: return artifacts
+        case .building: return nil
+        case .busy(let isMountedByCopy):
+            if isMountedByCopy || loans.isExclusive(vm.id) { try waitForCopy(machine) }
+            vm.alarms.wake(after: .seconds(1))
+            return nil
+        }
+    }
+
+    /// Checks the host and provisions the root disk; nil while the disk is lent. The phase must be stored first.
+    func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restores: Bool) async throws -> Prepared? {
+        if loans.isLent(vm.id) {
+            if loans.isExclusive(vm.id) { try waitForCopy(machine) }
+            return nil
+        }
+        copyWait = nil
+        try await copyGuests.removeVMM(of: vm.id)
+        let driver = try drivers.named(machine.spec.driver)
+        _ = try await drivers.accelerator(for: machine, on: driver)
+        let (kernel, image) = (artifacts.kernel, artifacts.image)
+        let needs = StartNeeds(
+            folder: vm.layout.machines, files: [kernel.elf, kernel.initramfs, kernel.tools, image.path],
+            hasInterfaces: !machine.spec.networks.isEmpty)
+        try await vm.pool.run { [checkHost] in try checkHost(needs) }
+        try await vm.pool.run { [vm] in try makeFolder(vm.layout.folder(vm.id)) }
+        if machine.beginsAsCopy, let origin = machine.spec.origin {
+            try await layers.share(origin.template, with: vm.id, over: image)
+        }
+        let depth = try await merge.shortenDisk()
+        // Restored memory knows the disk at its current size.
+        let disk = try await disks.provision(
+            at: vm.layout.disk(vm.id), over: image, size: restores ? nil : machine.spec.disk, for: driver.name)
+        let hostKey = try await hostKeys.key(of: vm.id)
+        return Prepared(artifacts: artifacts, driver: driver, disk: disk, layers: depth, hostKey: hostKey)
+    }
+
+    /// The launch plan, without the devices that hooks add.
+    func plan(_ machine: VirtualMachine, _ prepared: Prepared, generation: Int64) async throws -> LaunchPlan {
+        let (id, layout, kernel) = (vm.id, vm.layout, prepared.artifacts.kernel)
+        let accelerator = try await drivers.accelerator(for: machine, on: prepared.driver)
+        let slot = try await vm.store.uidSlot()
+        var plan = LaunchPlan(
+            machine: id, name: machine.metadata.name, instance: vm.node.instance, runGeneration: generation,
+            accelerator: accelerator, cpus: machine.spec.cpus, memory: machine.spec.memory, kernel: kernel.elf,
+            initramfs: kernel.initramfs, disks: DiskPlan.system(root: prepared.disk, tools: kernel.tools),
+            diskLimit: machine.spec.diskLimit, runFolder: layout.runFolder(id, generation),
+            memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id),
+            consoleLimit: vm.settings.consoleLimit, user: vm.node.instance.user(slot: slot),
+            slots: machine.status.shape?.slots?.count ?? 0)
+        plan.givesMemoryBack = machine.status.shape?.givesMemoryBack ?? false
+        return plan
+    }
+
+    /// A client decides how long `covey cp` lasts, so the wait has a deadline. Errors: ``ErrorCode/conflict`` after it.
+    private func waitForCopy(_ machine: VirtualMachine) throws {
+        let (now, limit) = (vm.clock.uptime(), vm.settings.copyWaitLimit)
+        let request = machine.spec.startRequest + machine.spec.restartRequest
+        if copyWait?.request != request { copyWait = (request, now + limit) }
+        if let deadline = copyWait?.deadline, now < deadline { return vm.alarms.wake(by: deadline) }
+        copyWait = nil
+        let name = machine.metadata.name
+        throw CoveyError(
+            .conflict, "a disk of vm \(name) is still in use by covey cp after \(limit.text)",
+            remedy: "wait for the copy to finish or interrupt it, then run: covey vm start \(name)",
+            resource: ResourceReference("vm", name))
+    }
+}

@@ -1,0 +1,85 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+
+/// Removes deleted snapshots, and incomplete ones that no VM or import is working on.
+final class SnapshotController: Sendable {
+    private let node: NodeContext
+    private let records: Snapshots
+    private let operations: Operations
+    private let machines: NodeMachines
+    private let files: SnapshotFiles
+    private let loop: ControllerLoop<Snapshot>
+
+    init(_ node: NodeContext, records: Snapshots, operations: Operations, machines: NodeMachines, files: SnapshotFiles)
+    {
+        self.node = node
+        self.records = records
+        self.operations = operations
+        self.machines = machines
+        self.files = files
+        loop = ControllerLoop(node)
+    }
+
+    /// Runs until it is cancelled.
+    func run() async throws {
+        try await loop.run(records.watch(), id: { $0.metadata.id }, reconcile: { try await self.reconcile($0) })
+    }
+
+    /// An operation on a snapshot.
+    func deliver(_ operation: Operation) {
+        if let id = SnapshotID(operation.spec.targetID) { loop.enqueue(id) }
+    }
+
+    private func reconcile(_ id: SnapshotID) async throws -> Duration? {
+        let snapshot: Snapshot
+        do {
+            snapshot = try await records.get(id)
+        } catch let error as CoveyError where error.code == .notFound {
+            try await settle(id)
+            return nil
+        }
+        guard snapshot.status.node == node.id else { return nil }
+        if snapshot.spec.deleting {
+            // Who is about to begin with it needs it for a moment only.
+            let local = try await machines.list()
+            let isNeeded = local.contains { machine in
+                machine.beginsAsCopy && machine.spec.origin?.template == id.template && !machine.spec.deleting
+                    && machine.spec.wanted != .stopped && machine.status.phase != .failed
+            }
+            if isNeeded { return .seconds(1) }
+            for machine in local
+            where machine.beginsAsCopy && machine.isItsOwnOrigin && machine.spec.origin?.template == id.template {
+                try await machines.writer(machine.metadata.id).updateSpec { $0.origin = nil }
+            }
+            try await files.remove(id.template)
+            try node.faults.reach("snapshot.removed")
+            try await settle(id)
+        } else if snapshot.status.state.isAwaited {
+            // An import that fails may not come to take it back, and nothing says so.
+            if files.imports.isTaken(id) { return .seconds(5) }
+            if try await !isWanted(snapshot) { try await files.abandon(id.template) }
+        }
+        return nil
+    }
+
+    /// Whether its machine still wants it taken.
+    private func isWanted(_ snapshot: Snapshot) async throws -> Bool {
+        do {
+            let machine = try await machines.get(snapshot.spec.machine.machine)
+            return machine.pendingFork?.template == snapshot.metadata.id.template
+        } catch let error as CoveyError where error.code == .notFound {
+            return false
+        }
+    }
+
+    private func settle(_ id: SnapshotID) async throws {
+        for operation in try await operations.listUnfinished(node: node.id, target: "\(id)").items {
+            do {
+                try await operations.updateStatus(operation.metadata.id) { $0.state = .succeeded }
+            } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+                // It is final already, or was pruned.
+            }
+        }
+    }
+}

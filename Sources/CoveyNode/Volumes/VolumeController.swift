@@ -1,0 +1,223 @@
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import Logging
+internal import Synchronization
+
+/// Creates, copies, grows and removes volumes, several at a time.
+///
+/// The record drives the work, so the next daemon resumes it. A completed volume is removed only if its record says so.
+final class VolumeController: Sendable {
+    private let node: NodeContext
+    private let records: Volumes
+    private let operations: Operations
+    private let machines: NodeMachines
+    private let library: any VolumeLibrary
+    private let gate: VolumeGate
+    private let progress: ProgressBoard
+    private let loop: ControllerLoop<Volume>
+    private let creations = Mutex<[VolumeID: Task<StoredVolume, any Error>]>([:])
+
+    init(
+        _ node: NodeContext, records: Volumes, operations: Operations, machines: NodeMachines,
+        library: any VolumeLibrary, gate: VolumeGate, progress: ProgressBoard
+    ) {
+        self.node = node
+        self.records = records
+        self.operations = operations
+        self.machines = machines
+        self.library = library
+        self.gate = gate
+        self.progress = progress
+        loop = ControllerLoop(node, isConcurrent: true, retryDelay: nil)
+    }
+
+    /// Runs until it is cancelled. `changed` is called whenever the creation of a volume has ended.
+    func run(_ changed: @escaping @Sendable () -> Void) async throws {
+        for name in try await library.sweep() {
+            node.logger.info("incomplete volume removed", metadata: ["name": "\(name)"])
+        }
+        try await loop.run(
+            records.watch(), id: { $0.metadata.id },
+            reconcile: { id in
+                try await self.reconcile(id, changed)
+                return nil
+            })
+    }
+
+    /// Handles a new or cancelled operation.
+    func deliver(_ operation: Operation) {
+        guard let id = VolumeID(operation.spec.targetID) else { return }
+        if operation.spec.cancelRequested && operation.spec.kind == .createVolume {
+            creations.withLock { $0[id] }?.cancel()
+        }
+        loop.enqueue(id)
+    }
+
+    /// Whether a volume is being worked on, by its id.
+    func isBusy(_ id: String) -> Bool { VolumeID(id).map(loop.isActive) ?? false }
+
+    private func reconcile(_ id: VolumeID, _ changed: @Sendable () -> Void) async throws {
+        let volume: Volume
+        do {
+            volume = try await records.get(id)
+        } catch let error as CoveyError where error.code == .notFound {
+            return try await settle(id, upTo: .max) { $0 == .deleteVolume ? (.succeeded, nil) : (.cancelled, nil) }
+        }
+        guard volume.status.node == node.id else { return }
+        if volume.spec.deleting { return try await remove(volume) }
+        switch volume.status.state {
+        case .pending, .building:
+            try await make(volume)
+            changed()
+        case .ready:
+            if let size = volume.status.size, size < volume.spec.size {
+                try await grow(volume)
+            } else {
+                try await settle(id, upTo: volume.metadata.generation) { $0 == .deleteVolume ? nil : (.succeeded, nil) }
+            }
+        case .failed, .deleting: break
+        }
+    }
+
+    private func make(_ volume: Volume) async throws {
+        let id = volume.metadata.id
+        let taken = try await unfinished(on: id, upTo: .max)
+            .contains { $0.spec.kind == .createVolume && $0.spec.cancelRequested }
+        do {
+            if taken { throw CoveyError(.cancelled, "it was taken back") }
+            try await records.updateStatus(id) { $0.state = .building }
+            let stored = try await stored(volume)
+            try node.faults.reach("volume.made")
+            try await records.updateStatus(id) { status in
+                status.state = .ready
+                status.size = stored.size
+                status.allocated = stored.allocated
+                status.lastError = nil
+            }
+            progress.clear("\(id)")
+            try await settle(id, upTo: volume.metadata.generation) { $0 == .deleteVolume ? nil : (.succeeded, nil) }
+        } catch let fault as FaultInjected {
+            throw fault
+        } catch {
+            try Task.checkCancellation()
+            progress.clear("\(id)")
+            try await abandon(volume, CoveyError.wrapping(error))
+        }
+    }
+
+    /// Makes or copies the files; a wish to take it back ends that.
+    private func stored(_ volume: Volume) async throws -> StoredVolume {
+        let id = volume.metadata.id
+        let task = Task { [library, gate, progress] in
+            guard let source = volume.spec.source else {
+                return try await library.create(
+                    id, size: volume.spec.size, format: volume.spec.format, label: volume.metadata.name)
+            }
+            gate.enter(source)
+            defer { gate.leave(source) }
+            try await self.checkUnused(source)
+            return try await library.copy(source, to: id) { stage, done, total, unit in
+                progress.report(
+                    "\(id)", OperationStage(name: stage, state: .running, done: done, total: total, unit: unit))
+            }
+        }
+        creations.withLock { $0[id] = task }
+        defer { creations.withLock { _ = $0.removeValue(forKey: id) } }
+        return try await withTaskCancellationHandler {
+            try await task.value
+        } onCancel: {
+            task.cancel()
+        }
+    }
+
+    /// Whether no machine writes to a volume. Errors: ``ErrorCode/conflict``.
+    private func checkUnused(_ id: VolumeID) async throws {
+        let volume = try await records.get(id)
+        guard !gate.isBusy(id, readOnly: true) else {
+            throw CoveyError(
+                .conflict, "volume \(volume.metadata.name) is in use by covey cp",
+                remedy: "try again when the copy has finished",
+                resource: ResourceReference("volume", volume.metadata.name), retryable: true)
+        }
+        for user in volume.spec.attachments where !user.readOnly {
+            do {
+                let machine = try await machines.get(user.machine)
+                guard !machine.status.phase.holdsNothing || machine.status.mayUse(id) else { continue }
+                throw CoveyError(
+                    .conflict,
+                    "volume \(volume.metadata.name) is in use by vm \(user.name), which is "
+                        + machine.status.phase.rawValue,
+                    remedy: "stop it first: covey vm stop \(user.name)",
+                    resource: ResourceReference("volume", volume.metadata.name))
+            } catch let error as CoveyError where error.code == .notFound {
+                continue
+            }
+        }
+    }
+
+    /// One that was never whole is taken away again; the operation keeps what went wrong.
+    private func abandon(_ volume: Volume, _ error: CoveyError) async throws {
+        let id = volume.metadata.id
+        node.logger.error("volume not made", metadata: ["id": "\(id)", "error": "\(error)"])
+        try await settle(id, upTo: volume.metadata.generation) { kind in
+            kind == .createVolume && error.code != .cancelled ? (.failed, error) : (.cancelled, nil)
+        }
+        try await library.remove(id)
+        try await records.remove(id)
+    }
+
+    private func grow(_ volume: Volume) async throws {
+        let id = volume.metadata.id
+        do {
+            let stored = try await library.grow(id, to: volume.spec.size)
+            try node.faults.reach("volume.grown")
+            try await records.updateStatus(id) { status in
+                status.size = stored.size
+                status.allocated = stored.allocated
+            }
+            try await settle(id, upTo: volume.metadata.generation) { $0 == .deleteVolume ? nil : (.succeeded, nil) }
+        } catch let fault as FaultInjected {
+            throw fault
+        } catch {
+            try Task.checkCancellation()
+            let problem = CoveyError.wrapping(error)
+            try await records.settleSize(id)
+            try await settle(id, upTo: volume.metadata.generation) { $0 == .resizeVolume ? (.failed, problem) : nil }
+        }
+    }
+
+    private func remove(_ volume: Volume) async throws {
+        let id = volume.metadata.id
+        try await library.remove(id)
+        try node.faults.reach("volume.removed")
+        try await records.remove(id)
+        try await settle(id, upTo: volume.metadata.generation) {
+            $0 == .deleteVolume ? (.succeeded, nil) : (.cancelled, nil)
+        }
+    }
+
+    /// The operations on a volume that go on, up to a generation of what is wanted of it.
+    private func unfinished(on id: VolumeID, upTo generation: Int64) async throws -> [Operation] {
+        try await operations.listUnfinished(node: node.id, target: "\(id)").items
+            .filter { $0.spec.generation <= generation }
+    }
+
+    /// Ends the operations on a volume, up to a generation of what is wanted of it, that have a verdict.
+    private func settle(
+        _ id: VolumeID, upTo generation: Int64, _ verdict: (OperationKind) -> (OperationState, CoveyError?)?
+    ) async throws {
+        for operation in try await unfinished(on: id, upTo: generation) {
+            guard let (final, error) = verdict(operation.spec.kind) else { continue }
+            do {
+                try await operations.updateStatus(operation.metadata.id) { status in
+                    status.state = final
+                    status.error = error
+                }
+            } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+                // It is final already, or was pruned.
+            }
+        }
+    }
+}

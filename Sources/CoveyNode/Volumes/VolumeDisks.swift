@@ -1,0 +1,107 @@
+internal import CoveyGuestProtocol
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveyVMM
+
+/// Presents volumes and scratch space as VMM disks and guest mounts.
+final class VolumeDisks: Sendable {
+    enum Availability {
+        case ready
+        /// The volume controller wakes the workers when it is done.
+        case building
+        case busy(isMountedByCopy: Bool)
+    }
+
+    private let node: NodeContext
+    private let records: Volumes
+    private let library: any VolumeLibrary
+    private let gate: VolumeGate
+
+    init(_ node: NodeContext, records: Volumes, library: any VolumeLibrary, gate: VolumeGate) {
+        self.node = node
+        self.records = records
+        self.library = library
+        self.gate = gate
+    }
+
+    func volume(_ mount: VolumeMount) async throws -> Volume {
+        guard let id = mount.volumeID else {
+            throw CoveyError(.internalError, "volume \(mount.volume) was not resolved")
+        }
+        return try await records.get(id)
+    }
+
+    func isBusy(_ volume: Volume, for mount: VolumeMount) -> Bool {
+        gate.isBusy(volume.metadata.id, readOnly: mount.readOnly)
+    }
+
+    /// Whether all of a VM's volumes are usable. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict`` if one never is.
+    func availability(for machine: VirtualMachine) async throws -> Availability {
+        for mount in machine.spec.volumes where !mount.leaving {
+            let volume = try await volume(mount)
+            switch volume.status.state {
+            case .ready:
+                guard isBusy(volume, for: mount) else { continue }
+                // Only a copy guest also keeps readers out.
+                return .busy(isMountedByCopy: gate.isBusy(volume.metadata.id, readOnly: true))
+            case .pending, .building: return .building
+            case .failed, .deleting:
+                throw CoveyError(
+                    .conflict, "volume \(mount.volume) is \(volume.status.state.rawValue)",
+                    resource: ResourceReference("volume", mount.volume))
+            }
+        }
+        return .ready
+    }
+
+    /// The scratch disk, created on first use; nil if the VM has none.
+    func scratchDisk(of machine: VirtualMachine) async throws -> DiskPlan? {
+        guard let scratch = machine.spec.scratch else { return nil }
+        let path = node.layout.scratch(machine.metadata.id)
+        try await library.makeScratch(at: path, size: scratch.size)
+        return DiskPlan(path: path, format: .raw, readOnly: false, serial: GuestMount.scratchSerial)
+    }
+
+    /// Errors: ``ErrorCode/conflict`` for a read-only mount of a volume that needs journal recovery.
+    func disk(of volume: Volume, _ mount: VolumeMount, slot: Int?) async throws -> DiskPlan {
+        let stored = try await library.volume(volume.metadata.id)
+        if mount.readOnly && volume.spec.format == .ext4 && stored.needsRecovery {
+            throw CoveyError(
+                .conflict,
+                "volume \(mount.volume) was not unmounted cleanly, and cannot be mounted read-only until it is repaired",
+                remedy: "attach it to a VM without :ro, then start and stop that VM",
+                resource: ResourceReference("volume", mount.volume))
+        }
+        return DiskPlan(path: stored.path, format: .raw, readOnly: mount.readOnly, serial: volume.serial, slot: slot)
+    }
+
+    /// The mounts of the scratch disk and the attached volumes.
+    func guestMounts(of machine: VirtualMachine, attached: [VolumeID]) async throws -> [GuestMount] {
+        var mounts: [GuestMount] = []
+        if let scratch = machine.spec.scratch {
+            mounts.append(
+                GuestMount(serial: GuestMount.scratchSerial, path: scratch.path, content: .ext4, readOnly: false))
+        }
+        for mount in machine.spec.volumes where mount.volumeID.map(attached.contains) == true {
+            mounts.append(GuestMount(mount, of: try await volume(mount)))
+        }
+        return mounts
+    }
+}
+
+extension Volume {
+    /// The disk's serial number: at most 20 bytes, and the same in every VM.
+    fileprivate var serial: String { "covey-vol-\(metadata.id.tail(10))" }
+}
+
+extension GuestMount {
+    init(_ mount: VolumeMount, of volume: Volume) {
+        let content: Content =
+            switch volume.spec.format {
+            case .ext4: .ext4
+            case .raw: .raw
+            }
+        self.init(serial: volume.serial, path: mount.path, content: content, readOnly: mount.readOnly)
+    }
+}
