@@ -64,7 +64,9 @@ enum CoveyBench {
     }
 
     private static func number(_ text: String) throws -> Int {
-        guard let number = Int(text), number > 0 else { throw CoveyError(.invalid, "\"\(text)\" is no count") }
+        guard let number = Int(text), number > 0 else {
+            throw CoveyError(.invalid, "\"\(text)\" is not a positive number")
+        }
         return number
     }
 }

@@ -90,7 +90,7 @@ struct CreateRate {
             return clock.now - start
         }
         let stored = try await seconds { [spec] in try await create(repositories, spec, node) }
-        let running = try await withDeadline(.seconds(300), "\(wanted) simulated machines") {
+        let running = try await withDeadline(.seconds(300), "\(wanted) simulated VMs") {
             try await allRunning.value
         }
         life.cancel()

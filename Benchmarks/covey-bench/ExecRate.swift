@@ -25,7 +25,7 @@ struct ExecRate {
     private func execs(_ client: CoveyClient, _ count: Int) async throws {
         for _ in 0..<count {
             let exit = try await client.exec(machine, Program(arguments: ["true"])) { _ in }
-            guard exit?.code == 0 else { throw CoveyError(.failure, "true ended with \(exit?.code ?? -1)") }
+            guard exit?.code == 0 else { throw CoveyError(.failure, "true exited with status \(exit?.code ?? -1)") }
         }
     }
 }

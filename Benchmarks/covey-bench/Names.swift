@@ -12,7 +12,7 @@ struct NamesServe {
     /// Serves at 127.0.0.1, which is the gateway of the one network; whoever asks from there is one of its machines.
     func run() async throws {
         guard let block = AddressBlock("127.0.0.0/8"), let port = UInt16(exactly: port) else {
-            throw CoveyError(.invalid, "\(port) is no port")
+            throw CoveyError(.invalid, "\(port) is not a valid port")
         }
         let network = HostedNetwork(
             id: NetworkID(high: 0, low: 1), tenant: Tenant.standard.description, name: "bench",
@@ -90,13 +90,13 @@ struct NamesLoad {
             while next < count, next - latencies.count < window { try send() }
             var wait = pollfd(fd: socket, events: Int16(POLLIN), revents: 0)
             guard try check("poll", "", { poll(&wait, 1, 2000) }) == 1 else {
-                throw CoveyError(.deadline, "\(next - latencies.count) questions were not answered")
+                throw CoveyError(.deadline, "\(next - latencies.count) queries got no response")
             }
             while true {
                 let got = recv(socket, &buffer, buffer.count, 0)
                 if got < 0, errno == EAGAIN { break }
                 guard got >= 12, buffer[3] & 15 == 0, buffer[7] == 1 else {
-                    throw CoveyError(.failure, "an answer without an address")
+                    throw CoveyError(.failure, "a response has no address")
                 }
                 let id = Int(buffer[0]) << 8 | Int(buffer[1])
                 latencies.append((ContinuousClock.now - sent[id]) / .seconds(1))

@@ -47,7 +47,7 @@ struct Sessions {
             guard try course.state.withLock({ try $0.take(bytes) }) else { return }
             if let next = course.state.withLock({ $0.next() }) { feed.yield(next) } else { feed.finish() }
         }
-        guard exit?.code == 0 else { throw CoveyError(.failure, "cat ended with \(exit?.code ?? -1)") }
+        guard exit?.code == 0 else { throw CoveyError(.failure, "cat exited with status \(exit?.code ?? -1)") }
         let (opened, times) = course.state.withLock { ($0.opened, $0.times) }
         guard times.count == rounds, let opened else { throw CoveyError(.failure, "tokens were lost") }
         let taken = begin.duration(to: opened)

@@ -89,10 +89,10 @@ package final class ConfigurationKeeper: Sendable {
         do { reading = try await read() } catch {
             let problem = CoveyError.wrapping(error)
             logger.error(
-                "configuration not read, the one before stays in force", metadata: ["error": "\(problem)"])
+                "configuration reload failed; keeping the previous configuration", metadata: ["error": "\(problem)"])
             say(
                 "ConfigurationReadable", "Unreadable",
-                "the configuration cannot be read, and the one before stays in force: \(problem)")
+                "cannot reload the configuration; the previous one stays in effect: \(problem)")
             return nil
         }
         let outcome = state.withLock { state in
@@ -107,7 +107,7 @@ package final class ConfigurationKeeper: Sendable {
         }
         // Said at the level of before: the new one may hide it.
         logger.log(
-            level: outcome.waiting.isEmpty ? .notice : .warning, "configuration read",
+            level: outcome.waiting.isEmpty ? .notice : .warning, "configuration reloaded",
             metadata: [
                 "applied": "\(outcome.applied.joined(separator: ","))",
                 "waiting": "\(outcome.waiting.joined(separator: ","))",
@@ -118,7 +118,7 @@ package final class ConfigurationKeeper: Sendable {
         } else {
             say(
                 "ConfigurationApplied", "RestartNeeded",
-                "these settings have changed and wait for a restart: \(outcome.waiting.joined(separator: ", "))")
+                "these changed settings require a daemon restart: \(outcome.waiting.joined(separator: ", "))")
         }
         return outcome
     }

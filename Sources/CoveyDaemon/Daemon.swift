@@ -50,9 +50,10 @@ package struct Daemon: Sendable {
         let paths = settings.paths
         guard paths.longestSocket.utf8.count <= longestSocketPath else {
             throw CoveyError(
-                .invalid, "the root's path is too long: sockets below it would pass 107 bytes",
+                .invalid, "the root path is too long: socket paths would exceed 107 bytes",
                 remedy:
-                    "give --root a path of at most \(107 - paths.longestSocket.utf8.count + paths.run.utf8.count) bytes"
+                    "use a --root path of at most "
+                    + "\(107 - paths.longestSocket.utf8.count + paths.run.utf8.count) bytes"
             )
         }
         let now = Self.now
@@ -72,7 +73,7 @@ package struct Daemon: Sendable {
         let opening = { @Sendable [settings, logger] in
             try await StateStore.open(settings.store, at: member?.address, folder: paths.state, logger: logger) {
                 // Whoever starts the host's services is not to wait for other hosts.
-                manager.started("waits for the store: \($0)")
+                manager.started("waiting for the store: \($0)")
             }
         }
         let state = if let member { try await member.support(opening) } else { try await opening() }
@@ -172,7 +173,7 @@ package struct Daemon: Sendable {
                         .init(service: AgentService(agent: agent)),
                         .init(
                             service: ServerService(server: server) {
-                                manager.started("answers at \(paths.socket)")
+                                manager.started("listening on \(paths.socket)")
                                 onReady()
                             }),
                     ],
@@ -221,7 +222,7 @@ package struct Daemon: Sendable {
         guard Virtiofsd.find() == nil else { return nil }
         return Condition(
             type: Condition.shares, state: .no, reason: "VirtiofsdMissing",
-            message: "virtiofsd is not installed, so no folder can be shared: \(Virtiofsd.installHint)",
+            message: "virtiofsd is not installed, so directories cannot be shared: \(Virtiofsd.installHint)",
             since: now)
     }
 
@@ -252,7 +253,7 @@ package struct Daemon: Sendable {
         }
         guard !found.isEmpty, !isInside else {
             throw CoveyError(
-                .invalid, "\(path) holds no certificate in PEM form", remedy: "name another file: guest.ca")
+                .invalid, "\(path) contains no PEM certificate", remedy: "set guest.ca to another file")
         }
         return found
     }

@@ -21,7 +21,8 @@ package enum FirewallCheck {
     /// Adds the exceptions. Errors: ``ErrorCode/notFound`` without an instance, ``ErrorCode/failure`` from iptables.
     package static func repair(stateDirectory: String) throws {
         guard let firewall = try firewall(stateDirectory) else {
-            throw CoveyError(.notFound, "\(stateDirectory) holds no instance", remedy: "start the daemon first")
+            throw CoveyError(
+                .notFound, "\(stateDirectory) contains no Covey instance", remedy: "start the daemon first")
         }
         try firewall.allow()
     }

@@ -90,7 +90,7 @@ package struct HostExamination: Sendable {
         // What is missing altogether is told by its own requirement.
         guard facts.available else { return nil }
         let check = "network.carried"
-        guard !facts.problems.isEmpty else { return Finding(check, .pass, "this host can carry networks") }
+        guard !facts.problems.isEmpty else { return Finding(check, .pass, "this host supports VM networks") }
         return Finding(check, .warning, facts.problems.joined(separator: "; "))
     }
 
@@ -103,13 +103,13 @@ package struct HostExamination: Sendable {
             guard settings.store != nil else {
                 let file = OpenStore.file(settings.paths.state)
                 return try await SQLiteStore.examine(file)
-                    ? Finding(check, .pass, "the store \(file) is whole")
-                    : Finding(check, .pass, "there is no store yet: the daemon makes it")
+                    ? Finding(check, .pass, "the store \(file) is intact")
+                    : Finding(check, .pass, "no store exists yet; the daemon creates it")
             }
-            return try await withDeadline(Self.patience, "the store's answer") { [settings] in
+            return try await withDeadline(Self.patience, "connecting to the store") { [settings] in
                 try await withStore(settings.store, folder: settings.paths.state) { store in
                     try await store.checkUsable()
-                    return Finding(check, .pass, "state is kept in \(try StoreRecord.name(of: settings.store))")
+                    return Finding(check, .pass, "state is stored in \(try StoreRecord.name(of: settings.store))")
                 }
             }
         } catch {
@@ -139,7 +139,7 @@ package struct HostExamination: Sendable {
         let check = "certificate.\(path.split(separator: "/").last ?? "")"
         do {
             guard let age = choose(try CertificateAge.read(path)) else {
-                return Finding(check, .warning, "\(path) holds no certificate", remedy: "name another file")
+                return Finding(check, .warning, "\(path) contains no certificate", remedy: "specify another file")
             }
             return age.finding(check, path, at: Daemon.now())
         } catch { return Finding(check, .failure, CoveyError.wrapping(error)) }
@@ -165,7 +165,7 @@ package struct HostExamination: Sendable {
             let facts = try answer.get()
             return .guardVersion(facts.version, process: facts.processID, commandLine: CoveyVersion.current)
         } catch let error as CoveyError where error.code == .unavailable || error.code == .notFound {
-            return Finding(check, .pass, "no guard runs: the daemon starts one")
+            return Finding(check, .pass, "the guard is not running; the daemon starts it")
         } catch { return Finding(check, .failure, CoveyError.wrapping(error)) }
     }
 }

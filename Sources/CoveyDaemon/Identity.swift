@@ -27,7 +27,7 @@ struct Identity: Codable, Sendable {
         } catch {
             throw CoveyError(
                 .corrupt, "\(path) cannot be read: \(error)",
-                remedy: "restore it from a backup; without it the daemon would not know its own machines")
+                remedy: "restore it from a backup; the daemon needs it to recognize its VMs")
         }
     }
 

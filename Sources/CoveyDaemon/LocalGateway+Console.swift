@@ -108,7 +108,7 @@ extension LocalGateway {
             guard let descriptor else { return }
             rest = rest.dropFirst(put)
             if rest.isEmpty { return }
-            try await withDeadline(LocalGateway.patience, "the machine's taking input at its console") { [reactor] in
+            try await withDeadline(LocalGateway.patience, "writing to the VM's console") { [reactor] in
                 try await reactor.writable(descriptor)
             }
         }

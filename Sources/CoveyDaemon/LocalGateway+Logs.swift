@@ -23,8 +23,8 @@ extension LocalGateway {
     ) async throws {
         if exec == mainExecID, machine.spec.program == nil, machine.status.exitCode == nil {
             throw CoveyError(
-                .conflict, "vm \(machine.metadata.name) has no program of its own",
-                remedy: "covey logs --console \(machine.metadata.name) shows its console",
+                .conflict, "vm \(machine.metadata.name) has no main process",
+                remedy: "show its console log: covey logs --console \(machine.metadata.name)",
                 resource: ResourceReference("vm", machine.metadata.name))
         }
         let id = machine.metadata.id
@@ -88,7 +88,7 @@ extension LocalGateway {
     ) async throws {
         if query.since != nil {
             throw CoveyError(
-                .unsupported, "a console's log has no times", remedy: "leave --since out; --tail N bounds it")
+                .unsupported, "the console log has no timestamps", remedy: "use --tail N instead of --since")
         }
         let folder = agent.node.layout.logs(machine.metadata.id)
         guard try await agent.node.pool.run({ fileExists(folder) }) else { return }

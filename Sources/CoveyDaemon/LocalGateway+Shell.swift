@@ -45,7 +45,7 @@ extension LocalGateway {
                         case .ended(let exit): return exit
                         }
                     }
-                    throw CoveyError(.unavailable, "the guest ended \(stream.id) without its exit code")
+                    throw CoveyError(.unavailable, "the guest closed \(stream.id) without an exit code")
                 }
                 defer { group.cancelAll() }
                 while let exit = try await group.next() {
@@ -56,7 +56,7 @@ extension LocalGateway {
             if case .notStarted(_, let message) = exit {
                 throw CoveyError(
                     .unsupported, "the ssh server of vm \(machine.metadata.name) did not start: \(message)",
-                    remedy: "the machine's /run must take files and let programs run; restart it: covey vm restart "
+                    remedy: "/run in the VM must be writable and not noexec; restart the VM: covey vm restart "
                         + machine.metadata.name)
             }
             try await output(.exited(ExecExit(code: exit.code)))
@@ -72,7 +72,7 @@ extension LocalGateway {
         let logger = agent.node.logger
         await Task {
             do { try await connection.end() } catch {
-                logger.debug("an ssh server was not ended", metadata: ["error": "\(error)"])
+                logger.debug("cannot stop an SSH server", metadata: ["error": "\(error)"])
             }
         }.value
     }

@@ -40,9 +40,9 @@ package struct LocalGateway: NodeGateway {
         )
         throw CoveyError(
             .unavailable,
-            "\(machine.map { "vm \($0.metadata.name)" } ?? "this") is on node \(there), which the daemon of node \(here) does "
-                + "not reach",
-            remedy: "ask the daemon of node \(there): covey --host, or COVEY_HOST",
+            "\(machine.map { "vm \($0.metadata.name)" } ?? "the resource") is on node \(there), which the "
+                + "daemon of node \(here) cannot reach",
+            remedy: "connect to the daemon of node \(there) with covey --host or COVEY_HOST",
             resource: ResourceReference("node", there))
     }
 

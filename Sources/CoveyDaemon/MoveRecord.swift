@@ -22,7 +22,7 @@ struct MoveRecord: Hashable, Codable, Sendable {
         } catch {
             throw CoveyError(
                 .corrupt, "\(path) cannot be read: \(error)",
-                remedy: "remove it: store.json beside it says where the state is kept")
+                remedy: "remove it; store.json in the same directory identifies the store")
         }
     }
 

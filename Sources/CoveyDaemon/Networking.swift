@@ -23,7 +23,7 @@ struct Networking: Sendable {
         let network = HostNetwork(instance: instance, folder: settings.paths.state, sparePool: settings.spareTaps)
         let policies = EgressPolicies()
         let opener = EgressOpener(host: network, policies: policies) { error in
-            logger.error("a name's addresses could not be opened", metadata: ["error": "\(error)"])
+            logger.error("cannot allow egress to a DNS name's addresses", metadata: ["error": "\(error)"])
         }
         let upstreams: UpstreamSource =
             settings.resolvers.isEmpty
@@ -97,13 +97,13 @@ extension Daemon {
         do {
             try await route.install()
             return Condition(
-                type: "HostNames", state: .yes, reason: "Routed", message: "this host finds machines as NAME.vm",
+                type: "HostNames", state: .yes, reason: "Routed", message: "this host resolves VM names as NAME.vm",
                 since: now)
         } catch {
             let problem = CoveyError.wrapping(error)
             return Condition(
                 type: "HostNames", state: .no, reason: "NotRouted",
-                message: "this host does not find machines by name: \(problem); \(problem.remedy ?? route.otherwise)",
+                message: "this host cannot resolve VM names: \(problem); \(problem.remedy ?? route.otherwise)",
                 since: now)
         }
     }
@@ -128,7 +128,7 @@ package struct HostChanges: Sendable {
     package func takeBack() async throws -> [String] {
         let pool = BlockingPool()
         guard try await pool.run({ fileExists("\(state)/identity.json") }) else {
-            return ["there is no root whose state is in \(state): nothing to take back"]
+            return ["no state found in \(state): nothing to uninstall"]
         }
         let lock = try await RootLock(state)
         let instance = try await pool.run {
@@ -144,8 +144,8 @@ package struct HostChanges: Sendable {
         try await pool.run { try MemoryFileSystem(path: layout.memory).unmountIfUnused() }
         withExtendedLifetime(lock) {}
         return left + [
-            "links, rules and settings of instance \(instance) are taken back",
-            "what is stored stays: remove the root where it is not needed any more",
+            "removed the network links, rules and settings of instance \(instance)",
+            "stored data was kept; remove the root directory if you no longer need it",
         ]
     }
 
@@ -156,8 +156,8 @@ package struct HostChanges: Sendable {
                 let facts = ProcessFacts(pid: process.pid), facts.startTime == process.startTime, !facts.isZombie
             else { continue }
             throw CoveyError(
-                .conflict, "a machine runs: process \(process.pid)",
-                remedy: "start the daemon and stop its machines: covey vm stop $(covey vm ls -q)")
+                .conflict, "a VM is running: process \(process.pid)",
+                remedy: "start the daemon and stop its VMs: covey vm stop $(covey vm ls -q)")
         }
     }
 }

@@ -72,8 +72,8 @@ package struct OfflineState: Sendable {
             let isFree = try await filling.isFree()
             guard isFree || replaces else {
                 throw CoveyError(
-                    .conflict, "there is state in \(try StoreRecord.name(of: address)) already",
-                    remedy: "keep a backup of it, and give --replace to throw it away")
+                    .conflict, "\(try StoreRecord.name(of: address)) already contains state",
+                    remedy: "back it up, then pass --replace to overwrite it")
             }
             if !isFree { try await refuseOthers(store, running: true) }
             let replaced = isFree ? nil : try await store.incarnation()
@@ -96,12 +96,12 @@ package struct OfflineState: Sendable {
         guard let other = try await store.nodes(besides: own, present: running).first else { return }
         if running {
             throw CoveyError(
-                .conflict, "the daemon of node \(other) uses this store, too, and runs",
+                .conflict, "the daemon of node \(other) is running and uses this store",
                 remedy: "stop the daemons of all its nodes (covey node ls), wait \(Nodes.presence) s, and try again")
         }
         throw CoveyError(
-            .conflict, "node \(other) keeps its state in this store, too: it cannot be moved",
-            remedy: "a store of several daemons stays where it is; back it up: covey system backup")
+            .conflict, "cannot move the store: node \(other) also uses it",
+            remedy: "a shared store can only be backed up: covey system backup")
     }
 
     /// Reads the whole file and checks it.
@@ -130,7 +130,7 @@ package struct OfflineState: Sendable {
         if let identity = try Identity.find(folder) {
             guard summary.knows(identity.node) else {
                 throw CoveyError(
-                    .conflict, "the backup is of another root: it does not know node \(identity.node)",
+                    .conflict, "the backup belongs to another root: it does not contain node \(identity.node)",
                     remedy: "restore it into an empty --root")
             }
             return
@@ -163,7 +163,7 @@ package struct OfflineState: Sendable {
         let lock = try await RootLock(folder)
         defer { lock.release() }
         guard let record = try StoreRecord.load(folder) else {
-            throw CoveyError(.notFound, "there is no state in \(folder)", remedy: "name the daemon's --root")
+            throw CoveyError(.notFound, "there is no state in \(folder)", remedy: "specify the daemon's --root")
         }
         var source = source
         if let begun = try MoveRecord.load(folder) {
@@ -177,12 +177,12 @@ package struct OfflineState: Sendable {
         }
         let name = try StoreRecord.name(of: target)
         if try record.isSame(target) {
-            throw CoveyError(.conflict, "the state is in \(name) already", remedy: "covey daemon --store \(name)")
+            throw CoveyError(.conflict, "the state is already in \(name)", remedy: "covey daemon --store \(name)")
         }
         if try !record.isSame(source) {
             throw CoveyError(
-                .conflict, "the state of this root is kept in \(record.store)",
-                remedy: "name that store with its files: --store \(record.store)")
+                .conflict, "the state of this root is stored in \(record.store)",
+                remedy: "specify that store and its credential files: --store \(record.store)")
         }
         try await awaken(source)
         try await awaken(target)
@@ -211,8 +211,8 @@ package struct OfflineState: Sendable {
                 let isOurs = try await new.lineage().ancestors.contains(lineage.incarnation)
                 guard try await filling.isFree() || isOurs else {
                     throw CoveyError(
-                        .conflict, "there is other state in \(try StoreRecord.name(of: move.to))",
-                        remedy: "give it a prefix of its own: etcd://HOST:PORT/PREFIX")
+                        .conflict, "\(try StoreRecord.name(of: move.to)) already contains other state",
+                        remedy: "use a separate prefix: etcd://HOST:PORT/PREFIX")
                 }
                 let snapshot = try await StoreSnapshot(of: old)
                 try await filling.begin("a move from \(try StoreRecord.name(of: move.from))")
@@ -223,7 +223,7 @@ package struct OfflineState: Sendable {
                 try faults.reach("move.filled")
                 let copied = try await StoreSnapshot(of: new).digest()
                 guard try await snapshot.digest() == copied else {
-                    throw CoveyError(.internalError, "what was written to the new store is not what was in the old one")
+                    throw CoveyError(.internalError, "verification failed: the new store differs from the old one")
                 }
                 try await filling.publish(move.incarnation, of: snapshot.header)
             }
@@ -252,7 +252,7 @@ package struct OfflineState: Sendable {
         guard let identity = try Identity.find(folder) else {
             throw CoveyError(
                 .notFound, "there is no root in \(folder)",
-                remedy: "name the daemon's --root; a new root is made by covey daemon --prepare")
+                remedy: "specify the daemon's --root, or create one with covey daemon --prepare")
         }
         if let record = try StoreRecord.load(folder) { try record.check(StoreRecord.own) }
         let incarnation = Self.newIncarnation()
@@ -275,7 +275,7 @@ package struct OfflineState: Sendable {
     private func awaken(_ address: String?) async throws {
         guard address == StoreRecord.own else { return }
         guard let identity = try Identity.find(folder) else {
-            throw CoveyError(.notFound, "there is no root in \(folder)", remedy: "name the daemon's --root")
+            throw CoveyError(.notFound, "there is no root in \(folder)", remedy: "specify the daemon's --root")
         }
         try makeFolder(run)
         try await OwnMember.ensure(folder, run: run, identity.instance)

@@ -37,7 +37,7 @@ struct OpenStore: Sendable {
             store: store,
             place: {
                 let members = store.health.members.map { member in
-                    guard let version = member.version else { return "\(member.endpoint) does not answer" }
+                    guard let version = member.version else { return "\(member.endpoint) is not responding" }
                     return "\(member.endpoint) \(version)\(member.isLeader ? ", leader" : "")"
                 }
                 return "\(etcd)\(members.isEmpty ? "" : " (\(members.joined(separator: "; ")))")"

@@ -44,8 +44,8 @@ struct OwnMember: Sendable {
     static func address(_ folder: String) throws -> EtcdAddress {
         guard let address = try MemberFolder("\(folder)/etcd", user: 0).address() else {
             throw CoveyError(
-                .notFound, "this root has no etcd member of its own yet",
-                remedy: "name an etcd that runs: etcd://HOST:PORT")
+                .notFound, "this root has no managed etcd member yet",
+                remedy: "specify a running etcd: etcd://HOST:PORT")
         }
         return address
     }

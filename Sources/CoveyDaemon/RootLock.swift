@@ -20,7 +20,7 @@ final class RootLock: Sendable {
             guard ContinuousClock.now < end else {
                 throw CoveyError(
                     .conflict, "the root of \(path) is in use by another daemon",
-                    remedy: "stop that daemon, or give this one another --root")
+                    remedy: "stop that daemon, or use another --root")
             }
             // No event tells that a lock is free.
             try await Task.sleep(for: .milliseconds(20))

@@ -25,7 +25,7 @@ struct ServiceNotification: Sendable {
             let connection = try connectUnix(socket, .datagrams)
             try writeAll(connection.raw, Array("READY=1\nSTATUS=\(status)\n".utf8))
         } catch {
-            logger.warning("the service manager was not told", metadata: ["error": "\(error)"])
+            logger.warning("cannot notify the service manager", metadata: ["error": "\(error)"])
         }
     }
 }

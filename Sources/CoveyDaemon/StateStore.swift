@@ -55,7 +55,7 @@ struct StateStore: Sendable {
                 if told == nil { waiting(error) }
                 if told.map({ $0.duration(to: clock.now) > .seconds(30) }) ?? true {
                     logger.warning(
-                        "the store does not answer yet; the daemon waits for it",
+                        "waiting for the store to become available",
                         metadata: [
                             "error": "\(error)", "seconds left": "\(clock.now.duration(to: end).components.seconds)",
                         ])
@@ -76,7 +76,7 @@ struct StateStore: Sendable {
     func conditions(_ now: Timestamp) -> [Condition] {
         var conditions = [
             Condition(
-                type: "Store", state: .yes, reason: "Open", message: "state is kept in \(open.place())", since: now)
+                type: "Store", state: .yes, reason: "Open", message: "state is stored in \(open.place())", since: now)
         ]
         if let trouble = open.trouble() {
             let remedy = trouble.error.remedy.map { "; \($0)" } ?? ""

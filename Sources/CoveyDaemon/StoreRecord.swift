@@ -33,7 +33,7 @@ struct StoreRecord: Hashable, Codable, Sendable {
         } catch {
             throw CoveyError(
                 .corrupt, "\(path) cannot be read: \(error)",
-                remedy: "it says where the state is kept: remove it, and start the daemon on that store")
+                remedy: "this file identifies the store: remove it, then start the daemon with the same --store")
         }
     }
 
@@ -48,7 +48,7 @@ struct StoreRecord: Hashable, Codable, Sendable {
     func check(_ address: String?) throws {
         guard try !isSame(address) else { return }
         throw CoveyError(
-            .conflict, "the state of this root is kept in \(store), not in \(try StoreRecord.name(of: address))",
+            .conflict, "the state of this root is stored in \(store), not in \(try StoreRecord.name(of: address))",
             remedy: "start it with --store \(store), or move the state: covey system move --to")
     }
 
@@ -65,7 +65,7 @@ struct StoreRecord: Hashable, Codable, Sendable {
             return
         }
         throw CoveyError(
-            .conflict, "\(store) is not the store that this root's state was kept in: it has another lineage",
-            remedy: "restore a backup (covey system restore), or remove store.json to go on with what is there")
+            .conflict, "\(store) is not the store that this root last used: its incarnation id differs",
+            remedy: "restore a backup (covey system restore), or remove store.json to use the store as it is")
     }
 }

@@ -79,7 +79,7 @@ extension VirtualMachine {
                 machine.spec.environment["A"] = "secret"
             }
             let said = try await rig.wait(id, "said") { $0?.restartNeeded != nil }
-            #expect(said?.restartNeeded == "cpus, environment wait for the next start: covey vm restart web")
+            #expect(said?.restartNeeded == "cpus, environment will change at the next start: covey vm restart web")
             await rig.kill()
             try rig.start()
             try await rig.change(id) { $0.spec.memory = .mebibytes(512) }

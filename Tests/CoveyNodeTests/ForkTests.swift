@@ -293,7 +293,7 @@ import Testing
             let id = try await running(rig) { $0.memory = .mebibytes(256) }
             let operation = try await rig.wait(fork(rig, id, (0..<1000).map { "n\($0)" }))
             #expect(operation.status.error?.code == .exhausted)
-            #expect(operation.status.error?.message.contains("room for 20 copies") == true)
+            #expect(operation.status.error?.message.contains("memory for 20 copies") == true)
             #expect(try await rig.repositories.machines.get(id).status.runGeneration == 1)
             try await expectSource(rig, id)
         }

@@ -80,7 +80,7 @@ import Testing
             await time.reach(.seconds(1))
             let failed = try await rig.wait(id, "failed") { $0?.status.phase == .failed }
             #expect(failed?.status.lastEnd == .unhealthy && failed?.status.restarts == 0)
-            #expect(failed?.status.lastError?.message == "the machine was not well: tcp:80: nobody listens")
+            #expect(failed?.status.lastError?.message == "health check failed: tcp:80: nobody listens")
             // The rig's back-off is 5 ms, then 10.
             await time.reach(.milliseconds(1005))
             try await rig.wait(id, "second run") { $0?.status.runGeneration == 2 && healthy($0)?.state == .unknown }

@@ -152,7 +152,7 @@ extension VirtualMachine {
                 machine?.status.volumes.count == 3 && machine?.says("RestartNeeded") != nil
             }
             #expect(said?.awaitingRestart == ["volumes.d"])
-            #expect(said?.says("RestartNeeded")?.contains("its 3 places for disks are taken") == true)
+            #expect(said?.says("RestartNeeded")?.contains("all 3 hot-plug slots are in use") == true)
             let (freed, last) = (volumes[1], volumes[3])
             try await rig.detach(freed, from: id)
             try await rig.wait(id, "all there") { machine in
@@ -170,7 +170,7 @@ extension VirtualMachine {
             try await rig.repositories.machines.updateStatus(id) { $0.shape?.slots = nil }
             try await rig.attach(volume, "data", to: id)
             let said = try await rig.wait(id, "said") { $0?.says("RestartNeeded") != nil }
-            #expect(said?.says("RestartNeeded")?.contains("without places to plug disks into") == true)
+            #expect(said?.says("RestartNeeded")?.contains("without hot-plug slots") == true)
             #expect(rig.host.processes["vm-\(id)-1"]?.plugged.isEmpty == true)
             try await rig.detach(volume, from: id)
             try await rig.gone(volume, id)

@@ -50,7 +50,7 @@ struct AddressesTests {
         let error = try await refusal { try await fixture.machine("more", on: ["narrow"]) }
         #expect(error?.code == .exhausted)
         #expect(
-            error?.message.contains("has 12 addresses for machines: 12 are in use") == true, "\(error?.message ?? "")")
+            error?.message.contains("has 12 addresses for VMs: 12 are in use") == true, "\(error?.message ?? "")")
     }
 
     @Test("an address is freed with its machine, rests for a minute, and is given again then")
@@ -65,10 +65,10 @@ struct AddressesTests {
         try await fixture.machines.remove(machine.metadata.id)
         let resting = try await refusal { try await fixture.machine("two", on: ["tiny"]) }
         #expect(resting?.code == .exhausted && resting?.retryable == true)
-        #expect(resting?.message.contains("and 1 rest for up to 1m") == true, "\(resting?.message ?? "")")
+        #expect(resting?.message.contains("and 1 are reserved for up to 1m") == true, "\(resting?.message ?? "")")
         let chosen = try await refusal { try await fixture.machine("two", on: ["tiny:ip=10.90.0.2"]) }
         #expect(
-            chosen?.code == .conflict && chosen?.retryable == true && chosen?.message.contains("rests for ") == true)
+            chosen?.code == .conflict && chosen?.retryable == true && chosen?.message.contains("is reserved for another ") == true)
         fixture.time.advance(by: .seconds(60))
         let next = try await fixture.machine("two", on: ["tiny"])
         #expect(next.status.addresses.first == "10.90.0.2")
@@ -87,10 +87,10 @@ struct AddressesTests {
     @Test(
         "an address that no machine may have is invalid, with what would do",
         arguments: [
-            ("ip=10.91.0.5", "is not of block"), ("ip=10.90.0.0", "stands for"), ("ip=10.90.0.1", "is the gateway"),
-            ("ip=10.90.0.254", "is kept for the node"), ("ip=10.90.0.255", "broadcast"),
-            ("ip6=fd00:2::5", "is not of block"),
-            ("ip6=fd00:1::", "stands for"), ("ip6=fd00:1::1", "is the gateway"), ("mac=01:00:00:00:00:01", "unicast"),
+            ("ip=10.91.0.5", "is outside block"), ("ip=10.90.0.0", "is the network address"), ("ip=10.90.0.1", "is the gateway"),
+            ("ip=10.90.0.254", "is reserved for the node"), ("ip=10.90.0.255", "broadcast"),
+            ("ip6=fd00:2::5", "is outside block"),
+            ("ip6=fd00:1::", "is the network address"), ("ip6=fd00:1::1", "is the gateway"), ("mac=01:00:00:00:00:01", "unicast"),
             ("mac=00:00:00:00:00:00", "unicast"),
         ])
     func badChoices(_ choice: String, _ reason: String) async throws {
@@ -115,7 +115,7 @@ struct AddressesTests {
         }
         let given = MACAddress(network.metadata.id, place: 77)
         let error = try await refusal { try await fixture.machine("two", on: ["web:mac=\(given)"]) }
-        #expect(error?.code == .invalid && error?.message.contains("gives it itself") == true)
+        #expect(error?.code == .invalid && error?.message.contains("reserves it") == true)
         // 10.90.0.119 goes with fd00:1::77, which is taken.
         let beside = try await fixture.machine("two", on: ["web:ip=10.90.0.119"])
         #expect(

@@ -91,7 +91,7 @@ struct ForkingTests {
         }
         let many = try await fork(11)
         #expect(many?.code == .exhausted)
-        #expect(many?.message.contains("has 12 addresses for machines: 1 are in use, and 1 rest") == true)
+        #expect(many?.message.contains("has 12 addresses for VMs: 1 are in use, and 1 are reserved") == true)
         #expect(many?.message.hasSuffix("and each of 11 copies needs one") == true, "\(many?.message ?? "")")
         #expect(try await fixture.machines.get(machine.metadata.id).spec.fork == nil)
         #expect(try await fork(10) == nil)

@@ -65,7 +65,7 @@ struct NetworksTests {
         let named = try await refusal {
             _ = try await fixture.networks.create(.standard, NetworkRequest(name: "web"), requestID: "other")
         }
-        #expect(named?.code == .conflict && named?.message.contains("network web exists already") == true)
+        #expect(named?.code == .conflict && named?.message.contains("network web already exists") == true)
         for name in ["none", "No", ""] {
             let bad = try await refusal {
                 _ = try await fixture.networks.create(.standard, NetworkRequest(name: name), requestID: "x")

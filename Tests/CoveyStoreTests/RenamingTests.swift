@@ -62,7 +62,7 @@ struct RenamingTests {
             #expect(await code { try await fixture.rename("web", name) } == .invalid, "\(name)")
         }
         let taken = await #expect(throws: CoveyError.self) { try await fixture.rename("web", "db") }
-        #expect(taken?.code == .conflict && taken?.message == "vm db exists already" && taken?.remedy != nil)
+        #expect(taken?.code == .conflict && taken?.message == "vm db already exists" && taken?.remedy != nil)
         #expect(await code { try await fixture.rename("nobody", "x") } == .notFound)
         #expect(await code { try await fixture.rename("web", "x", request: "") } == .invalid)
         let other = try Tenant("other")

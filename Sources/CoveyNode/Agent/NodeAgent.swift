@@ -111,7 +111,7 @@ package final class NodeAgent: Sendable {
                     workersChanged.notify()
                     worker(id)?.vm.post(Reconcile())
                 case .setAside(_, let record):
-                    node.logger.error("record set aside", metadata: ["key": "\(record.key)"])
+                    node.logger.error("record quarantined", metadata: ["key": "\(record.key)"])
                     unreadable.withLock { if !$0.contains(record) { $0.append(record) } }
                     try await saySetAside()
                 }
@@ -128,8 +128,8 @@ package final class NodeAgent: Sendable {
                 status.conditions.set(
                     Condition(
                         type: "RecordsReadable", state: .no, reason: "SetAside",
-                        message: "\(records.count) cannot be read and \(records.count == 1 ? "is" : "are") left as "
-                            + "they are, such as \(first.key): \(first.reason)", since: now))
+                        message: "\(records.count) unreadable \(records.count == 1 ? "record is" : "records are") "
+                            + "quarantined, including \(first.key): \(first.reason)", since: now))
             }
         } catch let error as CoveyError where error.code == .notFound {
             // The node has not registered itself yet.

@@ -49,9 +49,9 @@ struct Quarantine: Sendable {
         }
         for process in try await supervisor.processes() {
             guard let (run, what) = Self.run(of: process.name), !current.contains(run) else { continue }
-            let state = process.end == nil ? "runs" : "has ended"
+            let state = process.end == nil ? "running" : "exited"
             found.add(
-                .process, process.name, at: "pid \(process.identity.pid)", "\(what) that no record names \(state)")
+                .process, process.name, at: "pid \(process.identity.pid)", "\(what) without a record (\(state))")
         }
         let layout = node.layout
         let (folders, memories, sockets) = try await node.pool.run {
@@ -60,16 +60,16 @@ struct Quarantine: Sendable {
         for name in folders {
             guard let id = MachineID(name) else { continue }
             if !known.contains(name) {
-                found.add(.folder, name, at: layout.folder(id), "the folder of a machine that no record names")
+                found.add(.folder, name, at: layout.folder(id), "a VM directory without a record")
             } else if case .unreadable(let reason) = HandleFile.read(layout.handle(id)) {
                 found.add(.handle, name, at: layout.handle(id), "the handle cannot be read: \(reason)")
             }
         }
         for name in memories where !current.contains(name) {
-            found.add(.memory, name, at: "\(layout.memory)/\(name)", "the memory of a run that no record names")
+            found.add(.memory, name, at: "\(layout.memory)/\(name)", "guest memory without a run record")
         }
         for name in sockets where !tails.contains(name) {
-            found.add(.sockets, name, at: "\(layout.runs)/\(name)", "the sockets of a run that no record names")
+            found.add(.sockets, name, at: "\(layout.runs)/\(name)", "a socket directory without a run record")
         }
         let volumes = try await repositories.volumes.list()
         let recorded = Set(volumes.items.map(\.metadata.id))
@@ -79,7 +79,7 @@ struct Quarantine: Sendable {
         for id in try await library.list() where !recorded.contains(id) {
             // One whose record cannot be read is not lost.
             guard !volumes.setAside.contains(where: { "\($0.key)".contains("\(id)") }) else { continue }
-            found.add(.volume, "\(id)", at: library.place(id), "the content of a volume that no record names")
+            found.add(.volume, "\(id)", at: library.place(id), "volume data without a record")
         }
         return found.leaks
     }
@@ -88,7 +88,7 @@ struct Quarantine: Sendable {
     private static func run(of process: String) -> (run: String, what: String)? {
         if process.hasPrefix("vm-") { return (String(process.dropFirst(3)), "a VMM") }
         guard process.hasPrefix(SharePlan.namePrefix), let last = process.lastIndex(of: "-") else { return nil }
-        return (String(process[..<last].dropFirst(SharePlan.namePrefix.count)), "what serves a folder to a VMM")
+        return (String(process[..<last].dropFirst(SharePlan.namePrefix.count)), "a shared-directory server")
     }
 
     /// Removes one thing from quarantine by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for what
@@ -96,18 +96,18 @@ struct Quarantine: Sendable {
     func purge(_ id: String) async throws {
         guard let leak = try await leaks().first(where: { $0.id == id }),
             let kind = LeakList.Kind(rawValue: leak.kind)
-        else { throw CoveyError.notFound("leak", id, remedy: "covey doctor --leaks lists them") }
+        else { throw CoveyError.notFound("leak", id, remedy: "list them: covey doctor --leaks") }
         guard kind.isRemovable else {
             throw CoveyError(
-                .conflict, "\(id) is kept: \(leak.reason)",
-                remedy: "a newer covey may be able to read it; otherwise delete the machine")
+                .conflict, "cannot remove \(id): \(leak.reason)",
+                remedy: "a newer covey may be able to read it; otherwise delete the VM")
         }
         let name = String(id.drop { $0 != ":" }.dropFirst())
         let place = leak.name
         switch kind {
         case .process:
             try await supervisor.kill(name)
-            try await withDeadline(.seconds(20), "ending \(name)") {
+            try await withDeadline(.seconds(20), "killing \(name)") {
                 _ = try await supervisor.waitForExit(name)
             }
             try await supervisor.forget(name)

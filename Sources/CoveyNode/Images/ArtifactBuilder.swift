@@ -37,7 +37,7 @@ final class ArtifactBuilder: Sendable {
             let path = spool.path("\(UploadSpool.prefix)\(token):\(name)")
             guard try await node.pool.run({ fileExists(path) }) else {
                 throw CoveyError(
-                    .unavailable, "what was sent for image \(image.metadata.name) is not there any more",
+                    .unavailable, "the upload for image \(image.metadata.name) no longer exists",
                     remedy: "register it again", retryable: false)
             }
             return try await images.make(id, from: .file(path: path, name: name, choices: choices), progress: progress)
@@ -82,7 +82,7 @@ final class ArtifactBuilder: Sendable {
         }
         if source.hasPrefix(KernelSpec.imagePrefix) {
             guard let id = ImageID(String(source.dropFirst(KernelSpec.imagePrefix.count))) else {
-                throw CoveyError(.invalid, "kernel \(kernel.metadata.name) names no image that it comes from")
+                throw CoveyError(.invalid, "kernel \(kernel.metadata.name) has an invalid source image id")
             }
             return .file(path: try await bundledKernel(of: id, name: kernel.metadata.name), modules: nil)
         }
@@ -110,7 +110,7 @@ final class ArtifactBuilder: Sendable {
     /// What the kernel of a bundle is imported from, once its image is there.
     private func bundledKernel(of id: ImageID, name: String) async throws -> String {
         let gone = CoveyError(
-            .failure, "the image that kernel \(name) comes with could not be made", remedy: "pull the bundle again")
+            .failure, "the image bundled with kernel \(name) failed to build", remedy: "pull the bundle again")
         for try await _ in records.watch() {
             let image: Image
             do { image = try await records.get(id) } catch let error as CoveyError

@@ -79,7 +79,7 @@ final class ArtifactController: Sendable {
             case (.pending, _)?, (.building, _)?, (.deleting, _)?: break
             }
         } catch {
-            node.logger.debug("operation not settled", metadata: ["error": "\(error)"])
+            node.logger.debug("cannot update an operation", metadata: ["error": "\(error)"])
         }
     }
 
@@ -131,7 +131,7 @@ final class ArtifactController: Sendable {
     /// Removes what is here of a record that is gone; what cannot be removed is left to the next sweep.
     private func drop(_ id: String, _ remove: () async throws -> Void) async {
         do { try await remove() } catch {
-            node.logger.error("artifact not removed", metadata: ["id": "\(id)", "error": "\(error)"])
+            node.logger.error("cannot remove an image or kernel", metadata: ["id": "\(id)", "error": "\(error)"])
         }
     }
 
@@ -262,13 +262,13 @@ final class ArtifactController: Sendable {
         } catch {
             let cancelled = state.withLock { $0.operations[id]?.spec.cancelRequested } == true
             let problem = CoveyError.wrapping(error)
-            node.logger.error("artifact failed", metadata: ["id": "\(id)", "error": "\(problem)"])
+            node.logger.error("image build or kernel import failed", metadata: ["id": "\(id)", "error": "\(problem)"])
             do {
                 // One that was never whole is taken away again; the operation keeps what went wrong.
                 try await fail(problem)
                 try await remove()
             } catch {
-                node.logger.error("artifact not removed", metadata: ["id": "\(id)", "error": "\(error)"])
+                node.logger.error("cannot remove an image or kernel", metadata: ["id": "\(id)", "error": "\(error)"])
             }
             await settle(id, OperationKind.making, cancelled ? .cancelled : .failed, cancelled ? nil : problem)
         }
@@ -318,7 +318,7 @@ final class ArtifactController: Sendable {
                 }
             }
         } catch {
-            node.logger.debug("operation not settled", metadata: ["error": "\(error)"])
+            node.logger.debug("cannot update an operation", metadata: ["error": "\(error)"])
         }
     }
 

@@ -52,7 +52,11 @@ package final class ArtifactCopies: Sendable {
             for await (id, make) in letters {
                 group.addTask {
                     let error = await self.attempt(make)
-                    if let error { logger.error("copy failed", metadata: ["id": "\(id)", "error": "\(error)"]) }
+                    if let error {
+                        logger.error(
+                            "cannot rebuild another node's image or kernel",
+                            metadata: ["id": "\(id)", "error": "\(error)"])
+                    }
                     self.copies.withLock { $0[id] = error.map { .failed($0) } }
                     changed()
                 }

@@ -40,7 +40,7 @@ final class LocalArtifacts: Sendable {
     /// Nil while the image or the kernel is being built; the workers are woken when that ends.
     func forBoot(of machine: VirtualMachine) async throws -> BootArtifacts? {
         guard let imageID = machine.spec.imageID, let kernelID = machine.spec.kernelID else {
-            throw CoveyError(.internalError, "vm \(machine.metadata.name) names no image or kernel by id")
+            throw CoveyError(.internalError, "vm \(machine.metadata.name) has no image id or kernel id")
         }
         let image = try await repositories.images.get(imageID)
         let kernel = try await repositories.kernels.get(kernelID)
@@ -53,7 +53,7 @@ final class LocalArtifacts: Sendable {
             case .pending, .building: return nil
             case .failed:
                 throw CoveyError(
-                    .failure, "\(reference) could not be made", remedy: error?.remedy, resource: reference,
+                    .failure, "\(reference) failed to build", remedy: error?.remedy, resource: reference,
                     cause: error)
             case .deleting: throw CoveyError(.conflict, "\(reference) is being deleted", resource: reference)
             }
@@ -133,7 +133,7 @@ final class LocalArtifacts: Sendable {
         if case .registry(var pull) = image.spec.source, let digest = image.status.origin?.manifestDigest {
             // The tag may mean another image by now.
             guard let digest = ContentDigest(digest) else {
-                throw CoveyError(.corrupt, "image \(image.metadata.name) names no digest that it was pulled by")
+                throw CoveyError(.corrupt, "image \(image.metadata.name) has an invalid manifest digest")
             }
             pull.reference = try ImageReference(pull.reference).pinned(to: digest).canonical
             pull.access = nil
@@ -187,7 +187,7 @@ final class LocalArtifacts: Sendable {
     private func changed(_ kind: String, _ name: String, _ maker: NodeID?) async throws -> CoveyError {
         let place = try await repositories.nodes.name(of: maker)
         return CoveyError(
-            .conflict, "\(kind) \(name) was made on node \(place), and there is another one now where it came from",
-            remedy: "make one of your own on this node, under another --name", resource: ResourceReference(kind, name))
+            .conflict, "\(kind) \(name) was created on node \(place), and its source has changed since",
+            remedy: "create it again on this node with another --name", resource: ResourceReference(kind, name))
     }
 }

@@ -194,7 +194,7 @@ actor NetworkController {
         do {
             named[id] = try await interfaces(of: machine)
         } catch {
-            node.logger.error("a machine's interfaces are not known", metadata: ["vm": "\(id)", "error": "\(error)"])
+            node.logger.error("cannot determine a VM's interfaces", metadata: ["vm": "\(id)", "error": "\(error)"])
         }
     }
 
@@ -279,7 +279,7 @@ actor NetworkController {
         let (at, state, host) = (changes, state, host)
         if state != held {
             held = nil
-            let found = try await withDeadline(NetworkController.limit, "changing the host's networks") {
+            let found = try await withDeadline(NetworkController.limit, "configuring host networking") {
                 try await host.apply(state)
             }
             held = state
@@ -298,7 +298,7 @@ actor NetworkController {
         } catch is CancellationError {
             return
         } catch {
-            node.logger.error("the host's networks could not be changed", metadata: ["error": "\(error)"])
+            node.logger.error("cannot configure host networking", metadata: ["error": "\(error)"])
             await sayOnNode(failure: "\(error)")
         }
     }
@@ -322,7 +322,7 @@ actor NetworkController {
             guard count != denied[id, default: 0] else { continue }
             denied[id] = count
             await update(
-                id, "EgressDenied", ("Refused", "\(count) packets to what its policy does not open were refused"))
+                id, "EgressDenied", ("Refused", "\(count) packets were denied by the egress policy"))
         }
     }
 
@@ -335,7 +335,7 @@ actor NetworkController {
                     Condition(type: type, state: state, reason: fact.reason, message: fact.message, since: now))
             }
         } catch {
-            node.logger.debug("a condition was not stored", metadata: ["vm": "\(id)", "error": "\(error)"])
+            node.logger.debug("cannot store a condition", metadata: ["vm": "\(id)", "error": "\(error)"])
         }
     }
 
@@ -357,7 +357,7 @@ actor NetworkController {
             }
             said = remarks
         } catch {
-            node.logger.debug("a condition was not stored", metadata: ["error": "\(error)"])
+            node.logger.debug("cannot store a condition", metadata: ["error": "\(error)"])
         }
     }
 

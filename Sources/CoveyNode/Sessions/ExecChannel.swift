@@ -84,7 +84,7 @@ package final class ExecChannel: Sendable {
                 return exit.code
             }
         }
-        throw CoveyError(.unavailable, "the guest ended exec \(id) without its exit code")
+        throw CoveyError(.unavailable, "the guest closed exec \(id) without an exit code")
     }
 
     /// Records an end that the guest could not tell any more.
@@ -194,7 +194,7 @@ package final class ExecChannel: Sendable {
     /// Nil while there is none yet. Errors: ``ErrorCode/conflict`` if there never will be one.
     private func currentStream() throws -> (any GuestExecStream)? {
         let (stream, isOver) = state.withLock { ($0.stream, $0.exit != nil || $0.failure != nil) }
-        if stream == nil && isOver { throw CoveyError(.conflict, "exec \(id) has ended") }
+        if stream == nil && isOver { throw CoveyError(.conflict, "exec \(id) has exited") }
         return stream
     }
 

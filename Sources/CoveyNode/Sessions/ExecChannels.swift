@@ -74,7 +74,7 @@ package final class ExecChannels: Sendable {
                 try await channel.finish(code)
             } else {
                 channel.abandon(
-                    reason ?? CoveyError(.conflict, "the machine ended before its program \(channel.id) began"))
+                    reason ?? CoveyError(.conflict, "the VM stopped before process \(channel.id) started"))
             }
         }
     }

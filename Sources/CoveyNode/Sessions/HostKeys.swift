@@ -40,7 +40,7 @@ struct HostKeys: Sendable {
             guard parts.count == 2, parts[1].hasPrefix("-----BEGIN") else {
                 throw CoveyError(
                     .corrupt, "the host key of vm \(id) cannot be read",
-                    remedy: "remove \(path): the next login makes a new one")
+                    remedy: "remove \(path); the next login generates a new key")
             }
             return HostKey(
                 publicLine: String(parts[0]), privateText: String(parts[1]), isNew: text == content)

@@ -66,11 +66,11 @@ struct MachineAccess: Sendable {
 
     /// The pipe that the serial port reads from.
     func consoleInput() throws -> String {
-        guard let handle = vm.run?.vmm.handle else { throw CoveyError(.conflict, "the machine does not run") }
+        guard let handle = vm.run?.vmm.handle else { throw CoveyError(.conflict, "the VM is not running") }
         guard let path = handle.consoleInput else {
             throw CoveyError(
-                .unsupported, "the console of this machine takes no input: it was started by an older daemon",
-                remedy: "restart the machine, or look on with --read-only")
+                .unsupported, "the VM's console accepts no input: the VM was started by an older daemon",
+                remedy: "restart the VM, or attach with --read-only")
         }
         return path
     }
@@ -78,7 +78,7 @@ struct MachineAccess: Sendable {
     /// The VM's resource usage. Errors: ``ErrorCode/conflict`` if it is not running.
     func figures() async throws -> MachineFigures {
         guard let run = vm.run else {
-            throw CoveyError(.conflict, "the machine does not run", remedy: "see why: covey vm explain")
+            throw CoveyError(.conflict, "the VM is not running", remedy: "see why: covey vm explain")
         }
         var figures = MachineFigures(at: vm.clock.now())
         if let vmm = run.vmm as? any MeasuredVMM {
@@ -105,13 +105,13 @@ struct MachineAccess: Sendable {
             return figures
         }
         do {
-            let usage = try await withDeadline(.seconds(2), "asking the guest what it uses") {
+            let usage = try await withDeadline(.seconds(2), "reading the guest's stats") {
                 try await session.usage()
             }
             figures.guestMemoryTotal = UInt64(clamping: usage.memory.bytes)
             figures.guestMemoryUsed = UInt64(clamping: usage.memory.bytes - usage.available.bytes)
         } catch {
-            vm.logger.debug("the guest does not say what it uses", metadata: ["error": "\(error)"])
+            vm.logger.debug("cannot read the guest's stats", metadata: ["error": "\(error)"])
         }
         return figures
     }
@@ -124,7 +124,7 @@ struct MachineAccess: Sendable {
     /// Errors: ``ErrorCode/conflict`` if the VM does not run and is not going to.
     private func checkRunIsExpected(_ name: String) async throws {
         guard !vm.slot.state.isGone else {
-            throw CoveyError(.conflict, "vm \(name) ended before its guest agent answered")
+            throw CoveyError(.conflict, "vm \(name) stopped before its guest agent responded")
         }
         guard vm.run == nil else { return }
         let machine = try await vm.store.load()

@@ -51,7 +51,7 @@ extension NodeAgent {
         let record = try await repositories.machines.get(machine)
         let isMain = exec == mainExecID && record.spec.program != nil
         guard isRecorded || isMain else {
-            throw CoveyError.notFound("exec", exec, remedy: "covey exec ls \(record.metadata.name) lists them")
+            throw CoveyError.notFound("exec", exec, remedy: "list them: covey exec ls \(record.metadata.name)")
         }
         return channels.channel(machine, exec)
     }
@@ -124,7 +124,7 @@ extension NodeAgent {
         let session = try await runningWorker(machine).session(within: .seconds(30)).session
         guard session.hello.abilities.contains(.figures) else {
             throw CoveyError(
-                .unsupported, "the guest agent is too old to say what listens", remedy: "restart the machine")
+                .unsupported, "the guest agent is too old to list listening ports", remedy: "restart the VM")
         }
         return try await session.listeningPorts()
     }

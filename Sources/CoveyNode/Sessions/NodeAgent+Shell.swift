@@ -14,7 +14,7 @@ extension NodeAgent {
         let (session, _) = try await worker.session(within: .seconds(60))
         guard session.hello.abilities.contains(.shell) else {
             throw CoveyError(
-                .unsupported, "the agent of this machine is too old for ssh", remedy: "restart the machine",
+                .unsupported, "the guest agent is too old for SSH", remedy: "restart the VM",
                 retryable: false)
         }
         let shell = GuestShell(access: access, hostKey: try await worker.hostKey())
@@ -50,7 +50,7 @@ package struct ShellConnection: Sendable {
 
     /// Ends it: the guest tells its sessions, and forgets it. Errors: the guest cannot be reached any more.
     package func end() async throws {
-        try await withDeadline(.seconds(10), "ending \(stream.id)") { [stream] in
+        try await withDeadline(.seconds(10), "closing \(stream.id)") { [stream] in
             try await stream.closeInput()
             while let output = try await stream.next() {
                 if case .ended = output { break }

@@ -34,8 +34,8 @@ extension NodeAgent {
     ) async throws {
         guard session.hello.abilities.contains(purpose.ability) else {
             throw CoveyError(
-                .unsupported, "the guest agent of vm \(machine.metadata.name) cannot do this yet",
-                remedy: "restart the machine: covey vm restart \(machine.metadata.name)")
+                .unsupported, "the guest agent of vm \(machine.metadata.name) is too old for this request",
+                remedy: "restart the VM: covey vm restart \(machine.metadata.name)")
         }
         let stream = try await session.stream(GuestStreamRequest(purpose.wish))
         do {
@@ -70,14 +70,14 @@ extension NodeAgent {
                         if report.count < NodeAgent.longestReport { report += bytes }
                     case .dropped:
                         throw CoveyError(
-                            .corrupt, "the guest lost bytes of a stream",
-                            remedy: "try again; what was copied so far may be cut short")
+                            .corrupt, "the guest dropped stream data",
+                            remedy: "try again; files copied so far may be truncated")
                     case .ended(let exit): return (exit, report)
                     }
                 }
                 throw CoveyError(
-                    .unavailable, "the stream ended without saying how",
-                    remedy: "see whether the machine still runs: covey ps -a")
+                    .unavailable, "the stream closed without an exit status",
+                    remedy: "check that the VM is still running: covey ps -a")
             }
             defer { group.cancelAll() }
             while let result = try await group.next() {
@@ -124,16 +124,16 @@ extension MachineStream {
         case (.dial(let endpoint), .notStarted(_, let message)):
             throw CoveyError(
                 .unavailable, "\(message) in \(machine)",
-                remedy: "see what listens on \(endpoint): covey vm ports \(machine)")
+                remedy: "check that a process listens on \(endpoint): covey vm ports \(machine)")
         case (.dial, .exited), (.dial, .signalled):
             throw CoveyError(
-                .unavailable, "the connection was reset in \(machine)", remedy: "see the server's own log there",
+                .unavailable, "the connection was reset in \(machine)", remedy: "check the server's log in the VM",
                 retryable: false)
         case (_, .notStarted(_, let message)), (_, .outOfMemory(_, let message)):
             throw CoveyError(.failure, "\(message) (\(machine))")
         case (_, .exited), (_, .signalled):
             throw CopyReport.read(report, in: machine).failure
-                ?? CoveyError(.failure, "the copying program in \(machine) ended with \(exit.code)")
+                ?? CoveyError(.failure, "the copy process in \(machine) exited with status \(exit.code)")
         }
     }
 }

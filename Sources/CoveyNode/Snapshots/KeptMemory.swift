@@ -81,7 +81,7 @@ struct KeptMemory: Sendable {
     }
 
     private static var lost: CoveyError {
-        CoveyError(.corrupt, "the host went down before the machine's memory was on its disk")
+        CoveyError(.corrupt, "the host went down before the VM's memory was synced to disk")
     }
 
     /// Puts the same files into another place, which is replaced as a whole. Blocks. Returns what the run was begun with.
@@ -100,7 +100,7 @@ struct KeptMemory: Sendable {
     /// What the run was begun with. Blocks. Errors: ``ErrorCode/corrupt`` where that is missing.
     func readRecord() throws -> RunRecord {
         guard let run = try RunRecord.read(record) else {
-            throw CoveyError(.corrupt, "\(folder) has no record of its run")
+            throw CoveyError(.corrupt, "\(folder) has no run record")
         }
         return run
     }
@@ -120,7 +120,7 @@ struct KeptMemory: Sendable {
         } else {
             isWhole = try Self.digest(of: state, cancellation) == (run.size ?? -1, run.digest ?? "")
         }
-        guard isWhole else { throw CoveyError(.corrupt, "\(state) is not what was written: it was cut or changed") }
+        guard isWhole else { throw CoveyError(.corrupt, "\(state) is truncated or modified") }
         return run
     }
 

@@ -128,8 +128,8 @@ final class PoolController: Sendable {
         let left = try await node.pool.run { [memoryLeft] in try memoryLeft() }
         if let left, left.bytes - left.bytes / Self.reserve < spec.memory.bytes {
             throw CoveyError(
-                .exhausted, "\(left.rounded) of memory are left, too little for one more that only waits",
-                remedy: "stop other machines, or make the pool smaller: covey pool set \(pool.metadata.name) --size N")
+                .exhausted, "not enough memory for another pre-warmed VM: \(left.rounded) available",
+                remedy: "stop other VMs, or shrink the pool: covey pool set \(pool.metadata.name) --size N")
         }
         spec.pool = pool.metadata.id
         spec.wanted = .paused

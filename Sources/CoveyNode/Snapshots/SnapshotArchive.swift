@@ -101,18 +101,18 @@ enum SnapshotArchive {
         for name in names {
             guard let entry = try whole({ try reader.next() }), entry.name == Array(name.utf8), entry.kind == .file,
                 entry.size <= longestFile, name != disk || entry.size == size
-            else { throw damaged("\(name) is not where it has to be, or has another size") }
+            else { throw damaged("\(name) is missing or has the wrong size") }
             digest.begin(entry)
             try write(entry, of: reader, to: "\(folder)/\(name)", &digest, cancellation)
         }
         guard let last = try whole({ try reader.next() }), last.name == Array(digestName.utf8),
             try text(of: last, reader) == digest.line, try whole({ try reader.next() }) == nil
-        else { throw damaged("it is not what was written") }
+        else { throw damaged("checksum mismatch") }
     }
 
     private static func manifest(_ reader: TarReader, _ digest: inout EntriesDigest) throws -> SnapshotManifest {
         let foreign = CoveyError(
-            .invalid, "the file is no snapshot of a machine", remedy: "covey snapshot export writes such a file")
+            .invalid, "the file is not a VM snapshot", remedy: "use a file written by covey snapshot export")
         let head: TarEntry?
         do { head = try reader.next() } catch let error as CoveyError where error.code != .failure { throw foreign }
         guard let first = head, first.name == Array(manifestName.utf8), first.kind == .file else { throw foreign }
@@ -125,7 +125,7 @@ enum SnapshotArchive {
             guard version <= SnapshotManifest.currentVersion else {
                 throw CoveyError(
                     .unsupported,
-                    "the file has the format \(version), which is newer than "
+                    "the file has format version \(version), which is newer than the supported version "
                         + "\(SnapshotManifest.currentVersion)", remedy: "import it with a newer version of Covey")
             }
             return try JSONDecoder().decode(SnapshotManifest.self, from: Data(bytes))
@@ -137,7 +137,7 @@ enum SnapshotArchive {
     /// The bytes of a small entry.
     private static func text(of entry: TarEntry, _ reader: TarReader) throws -> [UInt8] {
         guard entry.kind == .file, entry.pieces == nil, entry.size <= longestText else {
-            throw damaged("\(displayed(entry.name)) is no short text")
+            throw damaged("\(displayed(entry.name)) is too large or not a regular file")
         }
         return try whole {
             var bytes: [UInt8] = []
@@ -181,6 +181,6 @@ enum SnapshotArchive {
     }
 
     private static func damaged(_ what: String) -> CoveyError {
-        CoveyError(.corrupt, "the snapshot's file is damaged: \(what)", remedy: "copy it again, or export it again")
+        CoveyError(.corrupt, "the snapshot file is damaged: \(what)", remedy: "copy it again, or export it again")
     }
 }

@@ -112,7 +112,7 @@ package struct SnapshotTransfer: Sendable {
         let kept = snapshots.directory(template)
         let hasMemory = snapshot.status.memory != nil
         guard let disks = layers.disks else {
-            throw CoveyError(.unsupported, "root disks of this node cannot have layers")
+            throw CoveyError(.unsupported, "this node's root disks do not support layers")
         }
         let (folder, written) = try await node.pool.run { cancellation in
             let folder = try kept.stage()
@@ -135,7 +135,7 @@ package struct SnapshotTransfer: Sendable {
                 return (nil, nil)
             }
             guard let run = try RunRecord.read("\(folder)/run.json") else {
-                throw CoveyError(.corrupt, "the snapshot's file has no record of its run")
+                throw CoveyError(.corrupt, "the snapshot file has no run record")
             }
             let adopted = try run.adopted(content, state: try FileFacts("\(folder)/state").size)
             // Machines that begin with memory have the size that it is of, whatever they are to be.
@@ -167,7 +167,7 @@ package struct SnapshotTransfer: Sendable {
     private func undo(_ what: String, _ body: @escaping @Sendable () async throws -> Void) async {
         await Task {
             do { try await body() } catch {
-                node.logger.error("not taken back", metadata: ["what": "\(what)", "error": "\(error)"])
+                node.logger.error("cleanup failed", metadata: ["what": "\(what)", "error": "\(error)"])
             }
         }.value
     }
@@ -179,8 +179,8 @@ extension NodeSettings {
         guard spec.cpus > cpus ?? spec.cpus || spec.memory > memory ?? spec.memory else { return nil }
         return CoveyError(
             .unsupported,
-            "it is of a machine with \(spec.cpus) CPUs and \(spec.memory.rounded) of memory, which this host has not, "
-                + "and only the disk was kept")
+            "the snapshot needs \(spec.cpus) CPUs and \(spec.memory.rounded) of memory, more than this host "
+                + "has; only the disk was imported")
     }
 }
 
@@ -196,14 +196,15 @@ extension RunRecord {
         guard spec.volumes.allSatisfy(isKnown), Set(volumes ?? []).isSubset(of: known),
             Set(plugged).isSubset(of: known.map(\.description))
         else {
-            throw CoveyError(.corrupt, "the memory in the snapshot's file knows volumes that its machines do not get")
+            throw CoveyError(
+                .corrupt, "the memory in the snapshot file refers to volumes that the snapshot does not have")
         }
         guard (1...1024).contains(spec.cpus), (1...(1 << 40)).contains(spec.memory.bytes) else {
-            throw CoveyError(.corrupt, "the memory in the snapshot's file is of a machine that cannot be")
+            throw CoveyError(.corrupt, "the memory in the snapshot file has an invalid CPU count or size")
         }
         // Devices take far less beside the memory. A larger file is holes, which cost whoever reads them hours.
         guard state <= spec.memory.bytes / 8 * 9 + (1 << 30) else {
-            throw CoveyError(.corrupt, "the memory in the snapshot's file is larger than its machine's")
+            throw CoveyError(.corrupt, "the saved memory in the snapshot file is larger than the VM's memory")
         }
         var run = self
         run.template = nil

@@ -86,7 +86,7 @@ final class VolumeController: Sendable {
         let taken = try await unfinished(on: id, upTo: .max)
             .contains { $0.spec.kind == .createVolume && $0.spec.cancelRequested }
         do {
-            if taken { throw CoveyError(.cancelled, "it was taken back") }
+            if taken { throw CoveyError(.cancelled, "the operation was cancelled") }
             try await records.updateStatus(id) { $0.state = .building }
             let stored = try await stored(volume)
             try node.faults.reach("volume.made")
@@ -160,7 +160,7 @@ final class VolumeController: Sendable {
     /// One that was never whole is taken away again; the operation keeps what went wrong.
     private func abandon(_ volume: Volume, _ error: CoveyError) async throws {
         let id = volume.metadata.id
-        node.logger.error("volume not made", metadata: ["id": "\(id)", "error": "\(error)"])
+        node.logger.error("cannot create a volume", metadata: ["id": "\(id)", "error": "\(error)"])
         try await settle(id, upTo: volume.metadata.generation) { kind in
             kind == .createVolume && error.code != .cancelled ? (.failed, error) : (.cancelled, nil)
         }

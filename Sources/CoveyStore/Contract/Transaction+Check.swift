@@ -93,5 +93,5 @@ extension Transaction {
         }
     }
 
-    private static var emptyKey: CoveyError { CoveyError(.invalid, "a store transaction names an empty key") }
+    private static var emptyKey: CoveyError { CoveyError(.invalid, "a store transaction has an empty key") }
 }

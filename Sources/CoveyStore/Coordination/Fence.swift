@@ -22,7 +22,7 @@ package struct Fence: Hashable, Sendable {
     /// - Throws: ``ErrorCode/invalid`` for a transaction that writes where a compare fails: a deposed owner would.
     package func guarded(_ transaction: Transaction) throws(CoveyError) -> Transaction {
         guard !transaction.failure.contains(where: \.writes) else {
-            throw CoveyError(.invalid, "a transaction under \(key) writes where its compares fail")
+            throw CoveyError(.invalid, "a transaction fenced by \(key) must not write in its failure branch")
         }
         var guarded = transaction
         guarded.compares.append(.createRevision(key, revision))
@@ -47,8 +47,8 @@ package struct Fence: Hashable, Sendable {
     /// What a deposed owner is told.
     package var deposed: CoveyError {
         CoveyError(
-            .conflict, "\(key) of revision \(revision) has another owner, or none",
-            remedy: "nothing was written; compete for it again", retryable: false)
+            .conflict, "\(key) is no longer held at revision \(revision)",
+            remedy: "nothing was written; acquire it again", retryable: false)
     }
 
     /// Whether the key is still there as it was made. True for this moment only.

@@ -65,7 +65,7 @@ package struct WorkQueue: Sendable {
     /// Errors: ``ErrorCode/invalid`` for an id that is empty or has a `/`.
     package func offer(_ id: String, _ payload: [UInt8]) async throws {
         guard !id.isEmpty, !id.utf8.contains(UInt8(ascii: "/")) else {
-            throw CoveyError(.invalid, "work cannot be offered under \"\(id)\"")
+            throw CoveyError(.invalid, "invalid work item id \"\(id)\"")
         }
         let put = Transaction(
             compares: [.absent(item(id)), .absent(done(id))], success: [.put(item(id), payload)])

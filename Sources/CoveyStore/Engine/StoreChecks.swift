@@ -2,20 +2,20 @@ package import CoveyModel
 
 /// Throws ``ErrorCode/invalid`` for a page of no entries.
 package func checkLimit(_ limit: Int?) throws(CoveyError) {
-    if let limit, limit < 1 { throw CoveyError(.invalid, "a page of \(limit) entries was asked for") }
+    if let limit, limit < 1 { throw CoveyError(.invalid, "invalid page size: \(limit) entries") }
 }
 
 /// Throws ``ErrorCode/invalid`` for a lease of other than 1 to 9,000,000,000 seconds, as etcd does.
 package func checkLease(seconds: Int) throws(CoveyError) {
     guard (1...9_000_000_000).contains(seconds) else {
-        throw CoveyError(.invalid, "a lease of \(seconds) s was asked for")
+        throw CoveyError(.invalid, "invalid lease TTL: \(seconds) s")
     }
 }
 
 /// Throws ``ErrorCode/invalid`` for a revision that is not there yet.
 package func checkNotAhead(_ revision: Revision, newest: Revision) throws(CoveyError) {
     guard revision <= newest else {
-        throw CoveyError(.invalid, "revision \(revision) is not there yet, the newest is \(newest)")
+        throw CoveyError(.invalid, "revision \(revision) does not exist yet; the latest is \(newest)")
     }
 }
 

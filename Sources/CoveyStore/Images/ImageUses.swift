@@ -14,7 +14,7 @@ package struct ImageUses: Sendable {
         let holders = [ResourceKind.machine, .snapshot].map(\.rawValue)
         let remedy =
             holders.contains(user.kind)
-            ? "remove them first: covey \(user.kind) rm \(user.name)" : "wait until \(user) is made"
+            ? "remove them first: covey \(user.kind) rm \(user.name)" : "wait until \(user) is ready"
         throw CoveyError(
             .conflict, "image \(name) is used by \(user)\(others)", remedy: remedy,
             resource: ResourceReference("image", name))

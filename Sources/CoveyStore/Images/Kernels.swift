@@ -48,7 +48,7 @@ package struct Kernels: Sendable {
     /// Makes a kernel the tenant's only default, in one transaction; idempotent.
     @discardableResult
     package func setDefault(_ id: KernelID) async throws -> Kernel {
-        try await core.settle("making kernel \(id) the default") {
+        try await core.settle("setting kernel \(id) as the default") {
             var loaded = try await table.load(id)
             if loaded.record.spec.isDefault { return loaded.resource }
             var draft = Draft()

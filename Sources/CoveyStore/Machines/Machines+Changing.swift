@@ -73,9 +73,9 @@ extension Machines {
             if let expected, loaded.specEntry.modRevision != expected {
                 throw CoveyError(
                     .conflict,
-                    "vm \(loaded.record.name) is at revision \(loaded.specEntry.modRevision), and the change was made "
-                        + "for revision \(expected)",
-                    remedy: "look at it again (covey vm inspect \(loaded.record.name)), and repeat the change",
+                    "vm \(loaded.record.name) is at revision \(loaded.specEntry.modRevision), but the change "
+                        + "expects revision \(expected)",
+                    remedy: "review the VM (covey vm inspect \(loaded.record.name)), then repeat the change",
                     resource: ResourceReference("vm", loaded.record.name))
             }
             let before = loaded.resource
@@ -126,8 +126,8 @@ extension Machines {
             guard loaded.status.phase.holdsNothing else {
                 throw CoveyError(
                     .conflict,
-                    "vm \(loaded.record.name) is \(loaded.status.phase.rawValue), and its networks can be changed "
-                        + "while it is stopped only",
+                    "vm \(loaded.record.name) is \(loaded.status.phase.rawValue); its networks can be changed "
+                        + "only while it is stopped",
                     remedy: "stop it first: covey vm stop \(loaded.record.name)",
                     resource: ResourceReference("vm", loaded.record.name))
             }

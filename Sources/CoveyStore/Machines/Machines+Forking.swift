@@ -62,9 +62,8 @@ extension Machines {
             guard used + count <= Machines.slotsPerNode else {
                 throw CoveyError(
                     .exhausted,
-                    "node \(node) has \(used) of at most \(Machines.slotsPerNode) machines, and no room for "
-                        + "\(count) more",
-                    remedy: "ask for fewer copies, or remove machines that are not needed any more")
+                    "node \(node) has \(used) of at most \(Machines.slotsPerNode) VMs, and cannot take \(count) more",
+                    remedy: "request fewer copies, or remove unused VMs")
             }
         }
         let metadata = source.record.metadata(.zero)

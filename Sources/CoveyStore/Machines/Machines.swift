@@ -69,7 +69,7 @@ package struct Machines: Sendable {
             draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
             try await claim(for: &machine, on: node, &draft)
             try await Events(core: core).add(
-                [Happening(.created, "it was made from \(machine.spec.image)")],
+                [Happening(.created, "created from \(machine.spec.image)")],
                 about: ResourceReference("vm", metadata.name), metadata.id.description, tenant: metadata.tenant,
                 isNew: true, &draft)
             return slot
@@ -105,7 +105,7 @@ package struct Machines: Sendable {
         var listing = Listing<VirtualMachine>(items: [], setAside: [], revision: revision)
         for binding in bindings {
             guard let id = KeySpace.boundMachine(binding.key) else {
-                listing.setAside.append(SetAside(key: binding.key, reason: "the key is none that this program knows"))
+                listing.setAside.append(SetAside(key: binding.key, reason: "unrecognized key"))
                 continue
             }
             do {
@@ -127,7 +127,7 @@ package struct Machines: Sendable {
     package func uidSlot(_ id: MachineID) async throws -> Int {
         let loaded = try await table.load(id)
         guard let slot = loaded.record.uidSlot else {
-            throw CoveyError(.corrupt, "\(loaded.specEntry.key): the machine has no uid slot")
+            throw CoveyError(.corrupt, "\(loaded.specEntry.key): the VM has no uid slot")
         }
         return slot
     }
@@ -153,7 +153,7 @@ package struct Machines: Sendable {
     /// Errors: ``ErrorCode/conflict`` while a run of it is not finished.
     package func remove(_ id: MachineID) async throws {
         try await table.remove(id) { loaded, draft in
-            try await table.tell([Happening(.deleted, "it was removed")], loaded, &draft)
+            try await table.tell([Happening(.deleted, "deleted")], loaded, &draft)
             try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
             let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
             for network in networks { try await addresses.release(network, of: id, &draft) }
@@ -204,8 +204,8 @@ package struct Machines: Sendable {
     /// The refusal of a node whose uid slots are all taken.
     static func full(_ node: NodeID) -> CoveyError {
         CoveyError(
-            .exhausted, "node \(node) has \(Machines.slotsPerNode) machines, and no uid slot for another",
-            remedy: "remove machines that are not needed any more")
+            .exhausted, "node \(node) has reached its limit of \(Machines.slotsPerNode) VMs",
+            remedy: "remove unused VMs")
     }
 }
 

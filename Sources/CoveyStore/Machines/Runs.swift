@@ -46,11 +46,11 @@ package struct Runs: Sendable {
         keeping kept: (volumes: [VolumeID], shape: MachineShape)? = nil
     ) async throws -> (machine: VirtualMachine, run: Run) {
         var attempted: Run?
-        return try await core.settle("beginning a run of vm \(machine)") {
+        return try await core.settle("starting a run of vm \(machine)") {
             () async throws -> (VirtualMachine, Run)? in
             var loaded = try await machines.load(machine)
             guard let node = loaded.record.node else {
-                throw CoveyError(.conflict, "vm \(loaded.record.name) is bound to no node")
+                throw CoveyError(.conflict, "vm \(loaded.record.name) is not bound to a node")
             }
             if let expected, loaded.specEntry.modRevision != expected {
                 throw CoveyError(.conflict, "vm \(loaded.record.name) has changed since revision \(expected)")
@@ -129,7 +129,7 @@ package struct Runs: Sendable {
     /// Forgets a finished run, once nothing on the host carries its name; idempotent.
     /// Errors: ``ErrorCode/conflict`` where it is not finished.
     package func forget(_ node: NodeID, _ machine: MachineID, generation: Int64) async throws {
-        try await core.settle("forgetting run \(generation) of vm \(machine)") { () async throws -> Void? in
+        try await core.settle("removing run \(generation) of vm \(machine)") { () async throws -> Void? in
             guard let entry = try await run(node, machine, generation) else { return () }
             let run = try machines.read(entry) { try Run.format.decode($0) }
             guard run.state == .finished else { throw Runs.unfinished(machine.description, run) }
@@ -148,6 +148,6 @@ package struct Runs: Sendable {
     static func unfinished(_ machine: String, _ run: Run) -> CoveyError {
         CoveyError(
             .conflict, "run \(run.generation) of vm \(machine) is \(run.state.rawValue)",
-            remedy: "it ends when the node has cleaned up after it")
+            remedy: "wait for the node to finish cleaning up")
     }
 }

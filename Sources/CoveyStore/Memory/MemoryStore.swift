@@ -178,6 +178,6 @@ package final class MemoryStore: Store {
     }
 
     private static var outcomeUnknown: CoveyError {
-        CoveyError(.outcomeUnknown, "the store did not say whether it wrote")
+        CoveyError(.outcomeUnknown, "the outcome of the write is unknown")
     }
 }

@@ -22,7 +22,7 @@ struct Addresses: Sendable {
     ) async throws {
         guard wanted.count <= Networks.interfaceLimit else {
             throw CoveyError(
-                .invalid, "\(wanted.count) networks are too many for a machine",
+                .invalid, "\(wanted.count) networks are too many for one VM",
                 remedy: "use at most \(Networks.interfaceLimit)")
         }
         var left = Array(old.enumerated())
@@ -94,7 +94,7 @@ struct Addresses: Sendable {
             if let has = old?.address { try await free(.v4(has), taking.id, taking.machine.id, &draft) }
         }
         guard let address = result.address, let place = taking.plan.place(of: address) else {
-            throw CoveyError(.corrupt, "network \(taking.name) has no place for an address")
+            throw CoveyError(.corrupt, "network \(taking.name) has no assignable addresses")
         }
         if let has = old?.address6, result.address6 == nil || result.address6 == has {
             result.address6 = has
@@ -196,7 +196,7 @@ struct Addresses: Sendable {
 
     private func takeChosen(_ address: IPAddress, _ taking: Taking, _ draft: inout Draft) async throws {
         try taking.check(address)
-        let remedy = "choose another, or leave it out to get a free one"
+        let remedy = "choose another, or omit it to get a free one"
         switch try await states([address], taking, draft)[0] {
         case .free(let rest): try add(address, rest, taking, &draft)
         case .held(let holder):
@@ -206,8 +206,10 @@ struct Addresses: Sendable {
         case .resting(let since):
             let left = max(1, (Networks.rest.wholeMilliseconds - since.wholeMilliseconds + 999) / 1000)
             throw CoveyError(
-                .conflict, "address \(address) of network \(taking.name) was another machine's, and rests for \(left)s",
-                remedy: "try again then, or \(remedy)", resource: ResourceReference("network", taking.name),
+                .conflict,
+                "address \(address) of network \(taking.name) was released recently and is reserved for "
+                    + "another \(left)s",
+                remedy: "try again later, or \(remedy)", resource: ResourceReference("network", taking.name),
                 retryable: true)
         }
     }
@@ -217,8 +219,9 @@ struct Addresses: Sendable {
         guard mac.isUnicast, !mac.isGiven(by: taking.id) else {
             throw CoveyError(
                 .invalid,
-                "\(mac) cannot be chosen: \(mac.isUnicast ? "network \(taking.name) gives it itself" : "it is no unicast address")",
-                remedy: "choose another, such as 0a:00:00:00:00:01, or leave it out", resource: resource)
+                "cannot use \(mac): "
+                    + "\(mac.isUnicast ? "network \(taking.name) reserves it" : "it is not a unicast address")",
+                remedy: "choose another, such as 0a:00:00:00:00:01, or omit it", resource: resource)
         }
         let key = KeySpace.mac(taking.id, mac)
         if let entry = try await core.store.get(key) {
@@ -226,7 +229,7 @@ struct Addresses: Sendable {
             let name = if let holder { try await name(of: holder) } else { "unknown" }
             throw CoveyError(
                 .conflict, "MAC address \(mac) of network \(taking.name) belongs to vm \(name)",
-                remedy: "choose another, or leave it out", resource: resource)
+                remedy: "choose another, or omit it", resource: resource)
         }
         draft.create(key, Array(taking.machine.id.description.utf8))
     }

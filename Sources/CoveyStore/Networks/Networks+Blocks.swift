@@ -31,8 +31,8 @@ extension Networks {
     ) throws(CoveyError) -> NetworkSpec {
         guard blocks.networks.count < Networks.limit else {
             throw CoveyError(
-                .exhausted, "there are \(Networks.limit) networks, and no room for another",
-                remedy: "remove networks that are not needed any more")
+                .exhausted, "the limit of \(Networks.limit) networks is reached",
+                remedy: "remove unused networks")
         }
         // What goes everywhere is no block that anything else is in.
         let routed = routed.filter { $0.length > 0 }
@@ -43,8 +43,8 @@ extension Networks {
             }
         guard let block else {
             throw CoveyError(
-                .exhausted, "all of the \(Networks.choices.count) blocks that networks get are in use or routed",
-                remedy: "choose one with --block, or remove networks that are not needed any more")
+                .exhausted, "all \(Networks.choices.count) default address blocks are in use or routed",
+                remedy: "choose one with --block, or remove unused networks")
         }
         let block6: AddressBlock? =
             switch request.block6 {
@@ -62,7 +62,7 @@ extension Networks {
             if let route = routed.first(where: { $0.overlaps(block) }) {
                 throw CoveyError(
                     .conflict, "block \(block) overlaps \(route), which this host routes elsewhere",
-                    remedy: "choose another block, or leave --block out to get a free one",
+                    remedy: "choose another block, or omit --block to get a free one",
                     resource: ResourceReference("network", request.name))
             }
         }
@@ -92,7 +92,7 @@ extension Networks {
             let owner = other.tenant == tenant ? "network \(other.name)" : "a network of another tenant"
             throw CoveyError(
                 .conflict, "block \(block) overlaps \(its) of \(owner)",
-                remedy: "choose another block, or leave --block out to get a free one",
+                remedy: "choose another block, or omit --block to get a free one",
                 resource: ResourceReference("network", name))
         }
     }

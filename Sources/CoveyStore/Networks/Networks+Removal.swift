@@ -81,12 +81,12 @@ extension Networks {
                 draft.delete(entry.key)
             }
             let whole = draft.transaction
-            let done = try await core.settle("forgetting addresses") { try await core.store.transact(whole).succeeded }
+            let done = try await core.settle("releasing addresses") { try await core.store.transact(whole).succeeded }
             if done { continue }
             for entry in batch {
                 let single = Transaction(
                     compares: [.modRevision(entry.key, entry.modRevision)], success: [.delete(entry.key)])
-                _ = try await core.settle("forgetting an address") { try await core.store.transact(single) }
+                _ = try await core.settle("releasing an address") { try await core.store.transact(single) }
             }
         }
     }

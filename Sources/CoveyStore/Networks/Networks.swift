@@ -61,7 +61,7 @@ package struct Networks: Sendable {
         try Names.checkLabel(request.name, kind: "network")
         guard request.name != Networks.noneName else {
             throw CoveyError(
-                .invalid, "no network can be called \(Networks.noneName)", remedy: "choose another name",
+                .invalid, "the network name \(Networks.noneName) is reserved", remedy: "choose another name",
                 resource: ResourceReference("network", request.name))
         }
         let metadata = Metadata(
@@ -80,7 +80,7 @@ package struct Networks: Sendable {
             }
             if let entry = there[0] {
                 guard let id = NetworkID(String(decoding: entry.value, as: UTF8.self)) else {
-                    throw CoveyError(.corrupt, "\(nameKey): the value is no id")
+                    throw CoveyError(.corrupt, "\(nameKey): the value is not an id")
                 }
                 return try await taken(id)
             }

@@ -53,7 +53,7 @@ struct PortClaims: Sendable {
             throw CoveyError(
                 .conflict,
                 "port \(port.hostPort)/\(port.transport.rawValue) on \(place ?? "this host") is published by vm \(name)",
-                remedy: "choose another port of the host", resource: ResourceReference("vm", name))
+                remedy: "choose another host port", resource: ResourceReference("vm", name))
         }
     }
 }

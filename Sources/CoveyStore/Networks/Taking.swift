@@ -23,7 +23,7 @@ struct Taking: Sendable {
         guard loaded.record.tenant == machine.tenant else { throw CoveyError.notFound("network", wanted.network) }
         guard let plan = AddressPlan(loaded.record.spec) else {
             throw CoveyError(
-                .corrupt, "\(loaded.specEntry.key): no network can have the block \(loaded.record.spec.block)")
+                .corrupt, "\(loaded.specEntry.key): invalid address block \(loaded.record.spec.block)")
         }
         self.wanted = wanted
         self.index = index
@@ -49,39 +49,39 @@ struct Taking: Sendable {
             guard let block6 = spec.block6 else {
                 throw CoveyError(
                     .invalid, "network \(name) has no IPv6 block, and \(address) is an IPv6 address",
-                    remedy: "leave ip6= out", resource: ResourceReference("network", name))
+                    remedy: "omit ip6=", resource: ResourceReference("network", name))
             }
             block = block6
         }
         let wrong: String
         switch plan.use(of: address) {
         case .machine: return
-        case .outside: wrong = "is not of block \(block)"
-        case .network: wrong = "stands for block \(block) itself"
+        case .outside: wrong = "is outside block \(block)"
+        case .network: wrong = "is the network address of block \(block)"
         case .gateway: wrong = "is the gateway"
-        case .node: wrong = "is kept for the node"
+        case .node: wrong = "is reserved for the node"
         case .broadcast: wrong = "is the block's broadcast address"
         }
         let (first, last) = (plan.machines.lowerBound, plan.machines.upperBound)
         let range =
             switch address {
-            case .v4: "choose one of \(plan.address(at: first)) to \(plan.address(at: last))"
-            case .v6: "choose another of \(block)"
+            case .v4: "choose an address from \(plan.address(at: first)) to \(plan.address(at: last))"
+            case .v6: "choose another address in \(block)"
             }
         throw CoveyError(
-            .invalid, "address \(address) of network \(name) \(wrong)", remedy: "\(range), or leave it out",
+            .invalid, "address \(address) of network \(name) \(wrong)", remedy: "\(range), or omit it",
             resource: ResourceReference("network", name))
     }
 
     /// Nobody can have another address now.
     func exhausted(used: Int, resting: Int) -> CoveyError {
-        let resting = resting > 0 ? ", and \(resting) rest for up to \(Networks.rest.text) after use" : ""
+        let resting = resting > 0 ? ", and \(resting) are reserved for up to \(Networks.rest.text) after release" : ""
         return CoveyError(
             .exhausted,
-            "network \(name) (\(loaded.record.spec.block)) has \(plan.machines.count) addresses for machines: "
+            "network \(name) (\(loaded.record.spec.block)) has \(plan.machines.count) addresses for VMs: "
                 + "\(used) are in use\(resting)",
-            remedy: "remove machines that are not needed any more, or make a larger network: "
-                + "covey network create NAME --block CIDR", resource: ResourceReference("network", name),
+            remedy: "remove unused VMs, or create a larger network: covey network create NAME --block CIDR",
+            resource: ResourceReference("network", name),
             retryable: !resting.isEmpty)
     }
 }

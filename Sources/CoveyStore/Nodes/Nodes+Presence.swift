@@ -7,7 +7,7 @@ extension Nodes {
     package func claim(_ name: String, for node: NodeID) async throws {
         try Names.checkLabel(name, kind: "node")
         let value = Array(node.description.utf8)
-        try await core.settle("naming node \(node)") { () async throws -> Void? in
+        try await core.settle("registering the name of node \(node)") { () async throws -> Void? in
             let entries = try await core.store.get(all: [KeySpace.nodeName(name), KeySpace.node(node)]).entries
             let before = try entries[1].map { try NodeRecord.format.decode($0.value).name }
             var draft = Draft()
@@ -41,8 +41,8 @@ extension Nodes {
         var whose = "node \(id)"
         if let node = NodeID(id), let record = try? await get(node) { whose += ", instance \(record.status.instance)" }
         return CoveyError(
-            .conflict, "the node name \(name) is another daemon's: \(whose)",
-            remedy: "give this daemon another one: --node-name", resource: ResourceReference("node", name))
+            .conflict, "the node name \(name) is in use by another daemon: \(whose)",
+            remedy: "choose another name with --node-name", resource: ResourceReference("node", name))
     }
 
     // MARK: Presence

@@ -56,7 +56,7 @@ package struct Events: Sendable {
     package func tell(
         _ happening: Happening, about target: ResourceReference, _ targetID: String, _ tenant: Tenant
     ) async throws {
-        try await core.settle("telling an event of \(target)") { () async throws -> Void? in
+        try await core.settle("recording an event for \(target)") { () async throws -> Void? in
             var draft = Draft()
             try await add(happening, about: target, targetID, tenant: tenant.description, &draft)
             return try await core.store.transact(draft.transaction).succeeded ? () : nil

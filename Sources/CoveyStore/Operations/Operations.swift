@@ -120,7 +120,7 @@ package struct Operations: Sendable {
 
     private static func isFinal(_ id: OperationID, _ state: OperationState) -> CoveyError {
         CoveyError(
-            .conflict, "operation \(id) has \(state.rawValue) already",
+            .conflict, "operation \(id) has already finished (\(state.rawValue))",
             resource: ResourceReference("operation", id.description))
     }
 }

@@ -46,14 +46,14 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
             }
             guard (1...version).contains(header.v) else {
                 throw CoveyError(
-                    .corrupt, "the record has version \(header.v), this program reads \(version)",
-                    remedy: "use the program that wrote it, or a newer one")
+                    .corrupt, "the record has version \(header.v), but this covey reads version \(version)",
+                    remedy: "use the version of Covey that wrote it, or a newer one")
             }
             return try RecordCoding.decode(Envelope.self, bytes).data
         } catch let error as DecodingError {
             throw CoveyError(
                 .corrupt, "the record cannot be read: \(error.reason)",
-                remedy: "it is left as it is, and so is what it speaks of; restore the store from a backup")
+                remedy: "the record and its resource are left untouched; restore the store from a backup")
         }
     }
 }

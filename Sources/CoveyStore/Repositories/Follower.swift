@@ -61,7 +61,7 @@ actor Follower<Subject: Sendable> {
 
     private func look(at key: StoreKey) async throws -> Change<Subject>? {
         guard let id = identify(key) else {
-            return .setAside(nil, SetAside(key: key, reason: "the key is none that this program knows"))
+            return .setAside(nil, SetAside(key: key, reason: "unrecognized key"))
         }
         do { return .updated(try await read(id)) } catch let error as CoveyError {
             switch error.code {

@@ -66,7 +66,7 @@ package struct Repositories: Sendable {
                 guard format.oldest <= StoreFormat.current else {
                     throw CoveyError(
                         .unsupported,
-                        "the store asks for Covey \(format.program) or later, this is \(CoveyVersion.current)",
+                        "the store requires Covey \(format.program) or later; this is \(CoveyVersion.current)",
                         remedy: "install Covey \(format.program) or later; nothing was changed")
                 }
                 return ()

@@ -36,7 +36,7 @@ struct RepositoryCore: Sendable {
         }
         throw unknown.first
             ?? CoveyError(
-                .conflict, "\(what) lost against other changes \(RepositoryCore.attempts) times",
+                .conflict, "\(what) conflicted with concurrent changes \(RepositoryCore.attempts) times",
                 remedy: "try again", retryable: true)
     }
 

@@ -9,7 +9,7 @@ struct Request: Sendable {
     /// Throws ``ErrorCode/invalid`` for a request id of other than 1 to 128 bytes.
     static func check(_ id: String) throws(CoveyError) {
         guard (1...128).contains(id.utf8.count) else {
-            throw CoveyError(.invalid, "a request id has 1 to 128 bytes, this one \(id.utf8.count)")
+            throw CoveyError(.invalid, "a request id must be 1 to 128 bytes long, not \(id.utf8.count)")
         }
     }
 }
@@ -70,7 +70,9 @@ extension ResourceTable {
             return (resource, try await ResourceTable<Operation>(core: core).load(operation).resource)
         } catch let error as CoveyError where error.code == .notFound {
             throw CoveyError(
-                .conflict, "request \(requestID) was carried out, and \(Resource.kind.rawValue) \(id) removed since",
+                .conflict,
+                "request \(requestID) already succeeded, but \(Resource.kind.rawValue) \(id) has since "
+                    + "been removed",
                 remedy: "use a new request id")
         }
     }
@@ -172,7 +174,7 @@ extension ResourceTable {
     ) async throws -> (resource: Resource, operation: Operation) {
         try Request.check(requestID)
         let digest = RecordCoding.digest([Array(kind.rawValue.utf8), Array(id.description.utf8)])
-        return try await core.settle("asking for \(kind.rawValue) of \(id)") {
+        return try await core.settle("requesting \(kind.rawValue) for \(id)") {
             guard let tenant = try await owner(id) else {
                 throw CoveyError.notFound(Resource.kind.rawValue, id.description)
             }
@@ -206,7 +208,7 @@ extension ResourceTable {
         digest: String, change: (inout Loaded<Resource>) throws -> Void
     ) async throws -> (resource: Resource, operation: Operation) {
         try Request.check(requestID)
-        return try await core.settle("asking for \(kind.rawValue) of \(id)") {
+        return try await core.settle("requesting \(kind.rawValue) for \(id)") {
             guard let tenant = try await owner(id) else { throw CoveyError.notFound(noun, id.description) }
             var (loaded, others) = try await load(tenant, id, with: [KeySpace.request(tenant, requestID)])
             if let first = try await firstResult(others[0], requestID: requestID, digest: digest),
@@ -263,7 +265,7 @@ extension ResourceTable {
     func nameTaken(_ name: String) -> CoveyError {
         let noun = Resource.kind.rawValue
         return CoveyError(
-            .conflict, "\(noun) \(name) exists already",
+            .conflict, "\(noun) \(name) already exists",
             remedy: "choose another name, or remove it with `covey \(noun) rm \(name)`",
             resource: ResourceReference(noun, name))
     }

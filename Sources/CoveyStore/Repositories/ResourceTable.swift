@@ -46,10 +46,10 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
     func decode(_ specEntry: StoreEntry?, _ statusEntry: StoreEntry?) throws -> Loaded<Resource>? {
         guard let specEntry else {
             guard let statusEntry else { return nil }
-            throw CoveyError(.corrupt, "\(statusEntry.key): there is a status without a spec")
+            throw CoveyError(.corrupt, "\(statusEntry.key): status without a spec")
         }
         guard let statusEntry else {
-            throw CoveyError(.corrupt, "\(specEntry.key): there is a spec without a status")
+            throw CoveyError(.corrupt, "\(specEntry.key): spec without a status")
         }
         let record = try read(specEntry) { try Resource.specFormat.decode($0) }
         let status = try read(statusEntry) { try Resource.statusFormat.decode($0) }
@@ -84,11 +84,12 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
         }
         guard found.count < 2 else {
             throw CoveyError(
-                .conflict, "\(reference) stands for \(found.count) \(noun)s", remedy: "give the name or more of the id",
+                .conflict, "\(reference) matches \(found.count) \(noun)s",
+                remedy: "use the name or a longer part of the id",
                 resource: ResourceReference(noun, reference))
         }
         guard let id = found.first else {
-            throw CoveyError.notFound(noun, reference, remedy: "`covey \(noun) ls` shows what is there")
+            throw CoveyError.notFound(noun, reference, remedy: "list them with `covey \(noun) ls`")
         }
         return try await load(tenant.description, id).loaded
     }
@@ -108,7 +109,7 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
             let entry = entries[index]
             index += 1
             guard let (_, id, isSpec) = KeySpace.resource(entry.key, Resource.self) else {
-                listing.setAside.append(SetAside(key: entry.key, reason: "the key is none that this program knows"))
+                listing.setAside.append(SetAside(key: entry.key, reason: "unrecognized key"))
                 continue
             }
             var statusEntry = isSpec ? nil : entry

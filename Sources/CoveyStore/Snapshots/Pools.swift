@@ -119,7 +119,7 @@ package struct Pools: Sendable {
         try Request.check(requestID)
         let (id, tenant) = (pool.metadata.id, pool.metadata.tenant)
         let digest = RecordCoding.digest(["take", "\(id)", name, "\(removeWhenStopped)"].map { Array($0.utf8) })
-        let taken = try await core.settle("taking a machine out of pool \(pool.metadata.name)") {
+        let taken = try await core.settle("taking a VM from pool \(pool.metadata.name)") {
             () async throws -> Taken? in
             let table = machines.table
             let nameKey = KeySpace.name(VirtualMachine.kind, tenant, name)

@@ -23,7 +23,7 @@ package struct Snapshots: Sendable {
         let kind = OperationKind.snapshotMachine
         let digest = try core.digest(kind, name ?? "", labels, id)
         let snapshot = core.ids.next(Snapshot.self)
-        return try await core.settle("asking for a snapshot of vm \(id)") {
+        return try await core.settle("requesting a snapshot of vm \(id)") {
             guard let tenant = try await machines.owner(id) else { throw CoveyError.notFound("vm", id.description) }
             var (loaded, others) = try await machines.load(tenant, id, with: [KeySpace.request(tenant, requestID)])
             if let first = try await table.firstResult(others[0], requestID: requestID, digest: digest),
@@ -105,8 +105,8 @@ package struct Snapshots: Sendable {
             let source = snapshot.record.spec.machine
             guard let tenant = try await machines.owner(source.machine) else {
                 throw CoveyError(
-                    .notFound, "vm \(source.name), which snapshot \(snapshot.record.name) is of, is gone",
-                    remedy: "covey snapshot restore \(snapshot.record.name) --as NAME makes a new one",
+                    .notFound, "vm \(source.name), the source of snapshot \(snapshot.record.name), no longer exists",
+                    remedy: "restore it as a new VM: covey snapshot restore \(snapshot.record.name) --as NAME",
                     resource: ResourceReference("vm", source.name))
             }
             var (loaded, others) = try await machines.load(
@@ -175,7 +175,7 @@ package struct Snapshots: Sendable {
             guard !loaded.status.state.isAwaited else {
                 throw CoveyError(
                     .conflict, "snapshot \(loaded.record.name) is being taken",
-                    remedy: "wait until it is there, or take that back: covey operation cancel",
+                    remedy: "wait until it is ready, or cancel it: covey operation cancel",
                     resource: ResourceReference("snapshot", loaded.record.name))
             }
             loaded.record.spec.deleting = true
@@ -221,7 +221,7 @@ extension Snapshot {
         let state = spec.deleting ? ArtifactState.deleting : status.state
         throw CoveyError(
             .conflict, "snapshot \(metadata.name) is \(state.rawValue)",
-            remedy: state.isAwaited ? "wait until it is taken" : nil,
+            remedy: state.isAwaited ? "wait until it is ready" : nil,
             resource: ResourceReference("snapshot", metadata.name))
     }
 }
@@ -234,7 +234,7 @@ extension VirtualMachine {
         for mount in snapshot.spec.content.volumes {
             guard let id = mount.volumeID, !own.contains(id) else { continue }
             throw CoveyError(
-                .conflict, "vm \(metadata.name) had volume \(mount.volume) then, and has it no more",
+                .conflict, "vm \(metadata.name) no longer has volume \(mount.volume), which the snapshot needs",
                 remedy:
                     "covey volume attach \(mount.volume) \(metadata.name):\(mount.path):ro, or restore it with --cold",
                 resource: ResourceReference("volume", mount.volume))
@@ -249,12 +249,12 @@ extension VirtualMachine {
         guard status.phase == .stopped || status.phase == .failed, spec.wanted == .stopped || status.phase == .failed
         else {
             throw CoveyError(
-                .conflict, "vm \(name) is \(status.phase.rawValue), and would lose what it has written since",
-                remedy: "covey vm stop \(name), or make another one of the snapshot with --as", resource: resource)
+                .conflict, "vm \(name) is \(status.phase.rawValue), and would lose the data written since the snapshot",
+                remedy: "stop it first (covey vm stop \(name)), or restore to a new VM with --as", resource: resource)
         }
         guard pendingFork == nil else {
             throw CoveyError(
-                .conflict, "a snapshot is being taken of vm \(name)", remedy: "try it again when that is done",
+                .conflict, "a snapshot of vm \(name) is in progress", remedy: "try again when it has finished",
                 resource: resource, retryable: true)
         }
     }

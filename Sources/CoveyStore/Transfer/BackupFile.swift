@@ -139,7 +139,7 @@ package struct BackupDecoder: Sendable {
 
     /// Says that the file ends here. Errors: ``ErrorCode/corrupt`` where that is too early.
     package func finish() throws(CoveyError) {
-        guard stage == .done, waiting.isEmpty else { throw Self.damaged("it ends early") }
+        guard stage == .done, waiting.isEmpty else { throw Self.damaged("it is truncated") }
     }
 
     /// Reads the part that begins at an offset; nil where bytes are missing. Returns its length.
@@ -176,11 +176,11 @@ package struct BackupDecoder: Sendable {
             guard rest >= 8 else { return nil }
             let value = number(UInt32.self, at: start + 4)
             let size = Int(key) + Int(value)
-            guard key > 0, size <= Transaction.sizeLimit else { throw Self.damaged("an entry cannot be that long") }
+            guard key > 0, size <= Transaction.sizeLimit else { throw Self.damaged("an entry has an invalid length") }
             guard rest >= 8 + size else { return nil }
             let bytes = waiting[(start + 8)..<(start + 8 + size)]
             guard let text = String(validating: bytes.prefix(Int(key)), as: UTF8.self) else {
-                throw Self.damaged("a key is no text")
+                throw Self.damaged("a key is not valid UTF-8")
             }
             entries.append((StoreKey(text), Array(bytes.dropFirst(Int(key)))))
             digest.update(data: waiting[start..<(start + 8 + size)])
@@ -189,12 +189,12 @@ package struct BackupDecoder: Sendable {
         case .digest:
             guard rest >= 32 else { return nil }
             guard waiting[start..<(start + 32)].elementsEqual(digest.finalize()) else {
-                throw Self.damaged("its checksum is another")
+                throw Self.damaged("checksum mismatch")
             }
             stage = .done
             return 32
         case .done:
-            guard rest == 0 else { throw Self.damaged("something follows its end") }
+            guard rest == 0 else { throw Self.damaged("it has trailing data") }
             return nil
         }
     }
@@ -211,7 +211,8 @@ package struct BackupDecoder: Sendable {
         }
         guard version <= BackupHeader.current else {
             throw CoveyError(
-                .unsupported, "the backup has layout \(version), this program reads \(BackupHeader.current)",
+                .unsupported,
+                "the backup has format version \(version), but this covey reads version \(BackupHeader.current)",
                 remedy: "install the newer Covey that wrote it; nothing was changed")
         }
         let header: BackupHeader
@@ -220,7 +221,7 @@ package struct BackupDecoder: Sendable {
         }
         guard header.format <= StoreFormat.current else {
             throw CoveyError(
-                .unsupported, "the backup asks for Covey \(header.program) or later, this is \(CoveyVersion.current)",
+                .unsupported, "the backup requires Covey \(header.program) or later; this is \(CoveyVersion.current)",
                 remedy: "install the newer Covey that wrote it; nothing was changed")
         }
         return header
@@ -228,10 +229,10 @@ package struct BackupDecoder: Sendable {
 
     private static var foreign: CoveyError {
         CoveyError(
-            .corrupt, "the file is no backup of Covey", remedy: "name a file that covey system backup has written")
+            .corrupt, "the file is not a Covey backup", remedy: "use a file written by covey system backup")
     }
 
     private static func damaged(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "the backup is damaged: \(why)", remedy: "take an older one; nothing was changed")
+        CoveyError(.corrupt, "the backup is damaged: \(why)", remedy: "use an older backup; nothing was changed")
     }
 }

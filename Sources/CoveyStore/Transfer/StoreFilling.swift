@@ -29,7 +29,9 @@ package struct StoreFilling: Sendable {
             let page = try await store.range("", from: nil, limit: Transaction.operationLimit, at: nil)
             let gone = page.entries.filter { !KeySpace.ofOneStore.contains($0.key) }
             if gone.isEmpty && page.next == nil { return }
-            if gone.isEmpty { throw CoveyError(.internalError, "the store has \(page.entries.count) keys of its own") }
+            if gone.isEmpty {
+                throw CoveyError(.internalError, "the store has too many internal keys: \(page.entries.count)")
+            }
             try await settled(Transaction(success: gone.map { .delete($0.key) }))
         }
     }
@@ -82,7 +84,7 @@ package struct StoreFilling: Sendable {
 
     /// Each of these writes may be done twice, so one whose outcome is unknown is repeated.
     private func settled(_ transaction: Transaction) async throws {
-        var last = CoveyError(.internalError, "nothing was tried")
+        var last = CoveyError(.internalError, "no attempt was made")
         for _ in 0..<5 {
             do {
                 _ = try await store.transact(transaction)
@@ -99,8 +101,8 @@ extension Store {
         let (marks, _) = try await get(all: [KeySpace.filling, KeySpace.moved])
         if let filling = marks[0] {
             throw CoveyError(
-                .conflict, "the store is not whole: \(filling.text) was not finished",
-                remedy: "finish it, with the same command")
+                .conflict, "the store is incomplete: \(filling.text) was not finished",
+                remedy: "run the same command again to finish it")
         }
         if let moved = marks[1] {
             throw CoveyError(

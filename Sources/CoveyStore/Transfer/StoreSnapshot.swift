@@ -42,7 +42,8 @@ package struct StoreSnapshot: Sendable {
                 page = try await store.range("", from: next, limit: Self.pageSize, at: page.revision)
             } catch is CompactedError {
                 throw CoveyError(
-                    .unavailable, "the store forgot revision \(page.revision) while it was read", remedy: "try again")
+                    .unavailable, "revision \(page.revision) was compacted while it was being read", remedy: "try again"
+                )
             }
         }
     }

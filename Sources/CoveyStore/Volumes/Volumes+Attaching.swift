@@ -60,7 +60,7 @@ extension Volumes {
             guard loaded.record.spec.volumes.contains(where: { $0.volumeID == id }) else {
                 throw CoveyError(
                     .notFound, "volume \(volumeName) is not attached to vm \(name)",
-                    remedy: "see which machines have it: covey volume inspect \(volumeName)",
+                    remedy: "list its attachments: covey volume inspect \(volumeName)",
                     resource: ResourceReference("volume", volumeName))
             }
             var draft = Draft()
@@ -106,24 +106,24 @@ extension Volumes {
         guard loaded.status.node == node || node == nil else {
             let place = try await Nodes(core: core).name(of: loaded.status.node)
             throw CoveyError(
-                .conflict, "volume \(volume) lies on node \(place), and vm \(name) runs on another one",
-                remedy: "make the machine there: through the daemon of node \(place)", resource: resource)
+                .conflict, "volume \(volume) is on node \(place), but vm \(name) is on another node",
+                remedy: "create the VM through the daemon of node \(place)", resource: resource)
         }
         if loaded.record.spec.attachments.contains(where: { $0.machine == machine }) {
             throw CoveyError(
-                .conflict, "volume \(volume) is attached to vm \(name) already",
+                .conflict, "volume \(volume) is already attached to vm \(name)",
                 remedy: "detach it first: covey volume detach \(volume) \(name)", resource: resource)
         }
         if let other = loaded.record.spec.attachments.first(where: { !$0.readOnly || !mount.readOnly }) {
             throw CoveyError(
                 .conflict,
-                "volume \(volume) is attached to vm \(other.name)\(other.readOnly ? ", read-only" : ""), "
-                    + "and only one machine may have a volume that it writes to",
+                "volume \(volume) is attached to vm \(other.name)\(other.readOnly ? ", read-only" : ""); a "
+                    + "writable volume can be attached to only one VM",
                 remedy: other.readOnly
-                    ? "attach it read-only (\(volume):\(mount.path):ro), or make a copy: "
-                        + "covey volume snapshot \(volume) NEW"
-                    : "detach it there (covey volume detach \(volume) \(other.name)), or make a copy: "
-                        + "covey volume snapshot \(volume) NEW", resource: resource)
+                    ? "attach it read-only (\(volume):\(mount.path):ro), or copy it: covey volume snapshot "
+                        + "\(volume) NEW"
+                    : "detach it first (covey volume detach \(volume) \(other.name)), or copy it: covey "
+                        + "volume snapshot \(volume) NEW", resource: resource)
         }
         loaded.record.spec.attachments.append(
             VolumeAttachment(machine: machine, name: name, path: mount.path, readOnly: mount.readOnly))
@@ -185,7 +185,7 @@ extension Volumes {
     private static func inUse(_ volume: String, by name: String, _ status: MachineStatus) -> CoveyError {
         CoveyError(
             .conflict, "vm \(name) is \(status.phase.rawValue), and may be using volume \(volume)",
-            remedy: "this disk cannot be unplugged; stop the machine first: covey vm stop \(name)",
+            remedy: "this disk cannot be unplugged; stop the VM first: covey vm stop \(name)",
             resource: ResourceReference("vm", name))
     }
 

@@ -7,7 +7,7 @@ extension Volumes {
     package func beginPlugging(
         _ id: VolumeID, _ machine: MachineID, into slot: Int, of generation: Int64
     ) async throws -> Bool {
-        try await core.settle("plugging volume \(id) into a machine") { () async throws -> Bool? in
+        try await core.settle("plugging volume \(id) into a VM") { () async throws -> Bool? in
             let loaded = try await machines.load(machine)
             var status = loaded.status
             guard loaded.record.spec.volumes.contains(where: { $0.volumeID == id && !$0.leaving }),
@@ -30,7 +30,7 @@ extension Volumes {
     ///
     /// - Parameter generation: The run that it was unplugged from; nil where the machine has none that may use it.
     package func finishLeaving(_ id: VolumeID, _ machine: MachineID, unpluggedFrom generation: Int64?) async throws {
-        _ = try await core.settle("taking volume \(id) from a machine") { () async throws -> Bool? in
+        _ = try await core.settle("detaching volume \(id)") { () async throws -> Bool? in
             var loaded = try await machines.load(machine)
             guard let mount = loaded.record.spec.volumes.first(where: { $0.volumeID == id }), mount.leaving else {
                 return true

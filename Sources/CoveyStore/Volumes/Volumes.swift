@@ -56,8 +56,8 @@ package struct Volumes: Sendable {
             try Volumes.refuseDeleting(name, spec)
             guard size >= spec.size else {
                 throw CoveyError(
-                    .invalid, "volume \(name) has \(spec.size), and volumes do not shrink",
-                    remedy: "ask for more than \(spec.size)", resource: ResourceReference("volume", name))
+                    .invalid, "volume \(name) is \(spec.size), and volumes cannot shrink",
+                    remedy: "specify a size larger than \(spec.size)", resource: ResourceReference("volume", name))
             }
             spec.size = size
         }

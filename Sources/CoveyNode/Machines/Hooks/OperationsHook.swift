@@ -155,7 +155,7 @@ final class OperationsHook: MessageHook, ReconcileHook {
             return Verdict(
                 state: .failed,
                 error: CoveyError(
-                    .conflict, "the machine ended before its memory was kept", remedy: machine.notRunningRemedy))
+                    .conflict, "the VM stopped before its memory was saved", remedy: machine.notRunningRemedy))
         case .resumeMachine:
             if spec.wanted != .running { return Verdict(state: .cancelled) }
             return phaseVerdict(status, goal: .running)
@@ -170,7 +170,8 @@ final class OperationsHook: MessageHook, ReconcileHook {
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
             .deleteSnapshot:
             return Verdict(
-                state: .failed, error: CoveyError(.internalError, "operation \(operation.spec.kind) names a vm"))
+                state: .failed,
+                error: CoveyError(.internalError, "operation \(operation.spec.kind) does not apply to a VM"))
         }
     }
 
@@ -182,7 +183,7 @@ final class OperationsHook: MessageHook, ReconcileHook {
             return Verdict(
                 state: .failed,
                 error: status.lastError
-                    ?? CoveyError(.conflict, "the machine has ended", remedy: "see why: covey vm explain"))
+                    ?? CoveyError(.conflict, "the VM has stopped", remedy: "see why: covey vm explain"))
         case .pending, .scheduled, .preparing, .starting, .running, .paused, .stopping, .deleting, .unknown:
             return nil
         }
@@ -197,18 +198,18 @@ final class OperationsHook: MessageHook, ReconcileHook {
             return nil
         }
         if run.isServing {
-            let why = run.notReadyReason ?? "its init goes on starting"
+            let why = run.notReadyReason ?? "the init system is still starting"
             return Verdict(
                 state: .failed,
                 error: CoveyError(
-                    .deadline, "the machine was not ready within \(vm.settings.readyLimit.text): \(why)",
+                    .deadline, "the VM was not ready within \(vm.settings.readyLimit.text): \(why)",
                     remedy: "it was left running; see covey logs --console, or choose another --ready"))
         }
         return Verdict(
             state: .failed,
             error: CoveyError(
-                .deadline, "the guest agent did not answer within \(vm.settings.readyLimit.text)",
-                remedy: "covey logs --console shows how far the machine came; it was left running"))
+                .deadline, "the guest agent did not respond within \(vm.settings.readyLimit.text)",
+                remedy: "the VM was left running; check the console log: covey logs --console"))
     }
 
     private func update(

@@ -73,8 +73,8 @@ struct ForkCopies: Sendable {
                 CoveyError(
                     first.code,
                     errors.count == 1
-                        ? "one copy does not run: \(first.message)"
-                        : "\(errors.count) copies do not run; the first: \(first.message)", remedy: first.remedy)
+                        ? "one copy failed to start: \(first.message)"
+                        : "\(errors.count) copies failed to start; first error: \(first.message)", remedy: first.remedy)
             })
     }
 
@@ -94,13 +94,14 @@ struct ForkCopies: Sendable {
             switch try await vm.store.operations.get(operation).status.state {
             case .succeeded: copy.runs = true
             case .failed, .cancelled:
-                copy.error = try await reason(copy) ?? CoveyError(.cancelled, "it was taken back")
+                copy.error = try await reason(copy) ?? CoveyError(.cancelled, "the operation was cancelled")
             case .pending, .running: break
             }
         } else if !machine.beginsAsCopy && !machine.status.needsIdentity {
             copy.runs = true
         } else if machine.status.phase == .stopped {
-            copy.error = CoveyError(.conflict, "vm \(machine.metadata.name) ended before it knew who it is")
+            copy.error = CoveyError(
+                .conflict, "vm \(machine.metadata.name) stopped before it received its own identity")
         }
     }
 

@@ -23,7 +23,9 @@ enum HandleFile {
         guard fileExists(path) else { return .none }
         do {
             let handle = try JSONDecoder().decode(MachineHandle.self, from: Data(try readFile(path, limit: 1 << 20)))
-            guard handle.version == 1 else { return .unreadable("its format \(handle.version) is newer than 1") }
+            guard handle.version == 1 else {
+                return .unreadable("format version \(handle.version) is newer than the supported version 1")
+            }
             return .handle(handle)
         } catch {
             return .unreadable(String(describing: error))

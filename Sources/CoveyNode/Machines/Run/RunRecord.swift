@@ -80,7 +80,9 @@ package struct RunRecord: Hashable, Codable, Sendable {
             throw CoveyError(.corrupt, "\(path) cannot be read: \(error)")
         }
         guard record.version == 1 else {
-            throw CoveyError(.unsupported, "\(path) has the format \(record.version), which is newer than 1")
+            throw CoveyError(
+                .unsupported,
+                "\(path) has format version \(record.version), which is newer than the supported version 1")
         }
         return record
     }
@@ -91,15 +93,15 @@ package struct RunRecord: Hashable, Codable, Sendable {
     ///   - version: Of the VMM that is installed.
     ///   - processor: Of this host.
     func obstacle(driver: DriverName, version: String?, accelerator: Accelerator, processor: String?) -> String? {
-        guard driver == self.driver else { return "it is of the driver \(self.driver.rawValue)" }
+        guard driver == self.driver else { return "the memory was saved by the \(self.driver.rawValue) driver" }
         if let version, Self.series(version) != Self.series(vmmVersion) {
-            return "it was written by \(driver.rawValue) \(vmmVersion), and \(version) is installed"
+            return "the memory was saved by \(driver.rawValue) \(vmmVersion), but \(version) is installed"
         }
         guard accelerator == self.accelerator else {
-            return "it was written under \(self.accelerator.rawValue), and this host has \(accelerator.rawValue)"
+            return "the memory was saved under \(self.accelerator.rawValue), but this host uses \(accelerator.rawValue)"
         }
         if accelerator == .kvm, let here = processor, let there = self.processor, here != there {
-            return "it was written on the processor \(there), and this host has \(here)"
+            return "the memory was saved on processor \(there), but this host has \(here)"
         }
         return nil
     }
