@@ -10,7 +10,7 @@ extension LocalGateway {
         output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws {
         try await check(node, machine)
-        try await host.visits.during(machine.metadata.id) {
+        try await agent.visits.during(machine.metadata.id) {
             try await serve(machine, access, id: id, input: input, output: output)
         }
     }
@@ -45,7 +45,7 @@ extension LocalGateway {
                         case .ended(let exit): return exit
                         }
                     }
-                    throw CoveyError(.unavailable, "the guest ended \(stream.id) without its exit code")
+                    throw CoveyError(.unavailable, "the guest closed \(stream.id) without an exit code")
                 }
                 defer { group.cancelAll() }
                 while let exit = try await group.next() {
@@ -56,7 +56,7 @@ extension LocalGateway {
             if case .notStarted(_, let message) = exit {
                 throw CoveyError(
                     .unsupported, "the ssh server of vm \(machine.metadata.name) did not start: \(message)",
-                    remedy: "the machine's /run must take files and let programs run; restart it: covey vm restart "
+                    remedy: "/run in the VM must be writable and not noexec; restart the VM: covey vm restart "
                         + machine.metadata.name)
             }
             try await output(.exited(ExecExit(code: exit.code)))
@@ -69,10 +69,10 @@ extension LocalGateway {
 
     /// Ends a connection whatever becomes of its caller's task.
     private func end(_ connection: ShellConnection) async {
-        let logger = host.logger
+        let logger = agent.node.logger
         await Task {
             do { try await connection.end() } catch {
-                logger.debug("an ssh server was not ended", metadata: ["error": "\(error)"])
+                logger.debug("cannot stop an SSH server", metadata: ["error": "\(error)"])
             }
         }.value
     }

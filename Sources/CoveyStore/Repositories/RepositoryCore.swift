@@ -4,7 +4,7 @@ internal import Synchronization
 /// What all repositories of one store share.
 struct RepositoryCore: Sendable {
     /// The store.
-    let store: any Store
+    var store: any Store
     /// Makes ids.
     let ids: IdentifierSource
     /// The wall clock.
@@ -36,7 +36,7 @@ struct RepositoryCore: Sendable {
         }
         throw unknown.first
             ?? CoveyError(
-                .conflict, "\(what) lost against other changes \(RepositoryCore.attempts) times",
+                .conflict, "\(what) conflicted with concurrent changes \(RepositoryCore.attempts) times",
                 remedy: "try again", retryable: true)
     }
 

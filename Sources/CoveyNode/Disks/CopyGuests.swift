@@ -1,0 +1,72 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveySystem
+internal import Logging
+internal import Synchronization
+
+/// A node's copy guests. Concurrent copies of one VM share its guest, and the last one shuts it down.
+final class CopyGuests: Sendable {
+    let launcher: CopyGuestLauncher
+    private let logger: Logger
+    private let active = Mutex<[MachineID: (guest: CopyGuest, users: Int)]>([:])
+    private let transitions = Turns<MachineID>()
+
+    init(_ launcher: CopyGuestLauncher, logger: Logger) {
+        self.launcher = launcher
+        self.logger = logger
+    }
+
+    /// Runs `body` with a session in the VM's copy guest. Returns false, without running it, if
+    /// ``CopyGuestLauncher/boot(for:)`` declines.
+    func withSession(of id: MachineID, _ body: (any GuestSession) async throws -> Void) async throws -> Bool {
+        // Boot and shutdown ignore the caller's cancellation: an interrupted one would leave file systems dirty.
+        guard let session = try await Task(operation: { try await self.join(id) }).value else { return false }
+        var failure: (any Error)?
+        do {
+            try Task.checkCancellation()
+            try await body(session)
+        } catch { failure = error }
+        let wasAborted = active.withLock { $0[id] == nil }
+        do { try await Task { try await self.leave(id) }.value } catch { failure = failure ?? error }
+        guard let failure else { return true }
+        throw wasAborted ? CoveyError(.conflict, "the VM was deleted during the copy") : failure
+    }
+
+    /// Shuts down the guest of a VM that is being deleted, which fails its copies.
+    func abort(_ id: MachineID) async throws {
+        try await transitions.run(id) {
+            // In order, because the volumes outlive the VM.
+            let guest = active.withLock { $0.removeValue(forKey: id) }?.guest
+            do { if let guest { try await launcher.shutDown(guest) } } catch {
+                logger.warning("copy guest killed", metadata: ["vm": "\(id)", "error": "\(error)"])
+            }
+            try await launcher.removeVMM(of: id)
+        }
+    }
+
+    private func join(_ id: MachineID) async throws -> (any GuestSession)? {
+        try await transitions.run(id) { () async throws -> (any GuestSession)? in
+            if active.withLock({ $0[id] == nil }) {
+                guard let guest = try await launcher.boot(for: id) else { return nil }
+                active.withLock { $0[id] = (guest, 0) }
+            }
+            return active.withLock { active in
+                active[id]?.users += 1
+                return active[id]?.guest.session
+            }
+        }
+    }
+
+    private func leave(_ id: MachineID) async throws {
+        try await transitions.run(id) {
+            let unused = active.withLock { active -> CopyGuest? in
+                active[id]?.users -= 1
+                return active[id]?.users == 0 ? active.removeValue(forKey: id)?.guest : nil
+            }
+            if let unused { try await launcher.shutDown(unused) }
+        }
+    }
+
+    /// Whether a VM has a guest, or one is booting or shutting down.
+    func isActive(_ id: MachineID) -> Bool { transitions.isTaken(id) || active.withLock { $0[id] != nil } }
+}

@@ -1,0 +1,103 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// The mailbox loop of one VM.
+///
+/// The worker, its hooks and its jobs are not `Sendable`: one task owns them all, so their steps never interleave.
+struct MachineWorker {
+    /// A VM that needs more actions continues with its next message.
+    private static let actionsPerTurn = 8
+
+    let vm: MachineContext
+    let hooks: Hooks
+    let runner: RunSupervisor
+    let recovery: Recovery
+    let actions: MachineActions
+
+    /// Runs until the VM is deleted or rebound, or the task is cancelled. A running VMM is left running.
+    func run() async {
+        vm.post(Reconcile())
+        for await _ in vm.mailbox.rings {
+            if Task.isCancelled { break }
+            do {
+                try await turn()
+            } catch is FaultInjected {
+                break
+            } catch is CancellationError {
+                break
+            } catch is MachineRebound {
+                vm.logger.warning("VM is bound to another node; no longer managing it")
+                vm.slot.update { $0.isGone = true }
+                vm.slot.changes.notify()
+            } catch {
+                vm.logger.error("VM worker failed", metadata: ["error": "\(error)"])
+                if vm.run == nil { vm.slot.update { $0.needsRecovery = true } }
+                vm.alarms.wake(after: .seconds(5))
+            }
+            if vm.slot.state.isGone { break }
+        }
+        vm.alarms.cancel()
+        await hooks.cancelJobs()
+        let vmm = vm.run?.vmm
+        await vm.slot.release()
+        await vmm?.detach()
+    }
+
+    private func turn() async throws {
+        defer { vm.slot.changes.notify() }
+        try await recovery.recoverIfNeeded()
+        vm.alarms.beginTurn()
+        try await deliverMessages()
+        try await recovery.retryAdoption()
+        for hook in hooks.preplan { try await hook.preplan() }
+        for _ in 0..<Self.actionsPerTurn {
+            guard let machine = try await load() else { return }
+            guard try await actions.perform(plan(machine), on: machine) else { break }
+        }
+        guard var machine = try await load() else { return }
+        for hook in hooks.progress {
+            if try await hook.advance(machine), let changed = try await load() { machine = changed }
+        }
+        for hook in hooks.reconcile { try await hook.reconcile(machine) }
+        vm.alarms.endTurn()
+    }
+
+    /// Delivers all waiting messages, even if some fail. Errors: the first failure.
+    private func deliverMessages() async throws {
+        var failure: (any Error)?
+        var retried: [Envelope] = []
+        for envelope in vm.mailbox.take() where envelope.generation == nil || envelope.generation == vm.run?.generation
+        {
+            do {
+                try await runner.handle(envelope.message)
+                for hook in hooks.message { try await hook.handle(envelope.message) }
+            } catch let error where !error.stopsWorker {
+                if envelope.message.isRetried && CoveyError.wrapping(error).isOutage { retried.append(envelope) }
+                failure = failure ?? error
+            }
+        }
+        vm.mailbox.putBack(retried)
+        if let failure { throw failure }
+    }
+
+    private func load() async throws -> VirtualMachine? {
+        let machine = try await ifFound { try await vm.store.load() }
+        if machine == nil { vm.slot.update { $0.isGone = true } }
+        return machine
+    }
+
+    private func plan(_ machine: VirtualMachine) -> MachineAction {
+        var action = MachinePlanner(backoff: vm.settings.backoff)
+            .next(machine.spec, machine.status, presence: vm.slot.presence, now: vm.clock.now())
+        for hook in hooks.plan { action = hook.adjust(action, for: machine) }
+        return vm.run?.state.constrain(action, machine.spec) ?? action
+    }
+}
+
+extension Error {
+    /// Whether it must reach the mailbox loop instead of being reported as a failure of the VM.
+    var stopsWorker: Bool { self is FaultInjected || self is CancellationError || self is MachineRebound }
+}

@@ -1,0 +1,149 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+internal import Synchronization
+
+/// A launched or adopted VMM, with its guest session and its background tasks.
+///
+/// Only the worker changes the state and the session. API calls read them, and add exec recorders.
+final class ActiveRun: Sendable {
+    /// An exec has exited, and all its output is on disk.
+    struct ExecRecorded: WorkerMessage {
+        let exec: String
+        let code: Int32
+    }
+
+    private struct Shared {
+        var state: RunStateMachine
+        var session: (any GuestSession)?
+        var memory: SharedDescriptor?
+        var recorders: [String: Task<Int32?, Never>] = [:]
+        var tasks: [Int: Task<Void, Never>] = [:]
+        var lastTask = 0
+    }
+
+    let generation: Int64
+    let vmm: any RunningVMM
+    let link: GuestLink
+    private let mailbox: Mailbox<Envelope>
+    private let clock: NodeClock
+    private let logger: Logger
+    private let shared: Mutex<Shared>
+
+    /// - Parameter memory: A snapshot's memory, which other VMs can share for as long as a run holds it.
+    init(
+        _ vmm: any RunningVMM, generation: Int64, link: GuestLink, memory: SharedDescriptor?, of vm: MachineContext
+    ) {
+        self.generation = generation
+        self.vmm = vmm
+        self.link = link
+        mailbox = vm.mailbox
+        clock = vm.clock
+        logger = vm.logger
+        shared = Mutex(Shared(state: RunStateMachine(at: vm.clock.uptime()), memory: memory))
+    }
+
+    var state: RunStateMachine { shared.withLock { $0.state } }
+
+    var session: (any GuestSession)? {
+        get { shared.withLock { $0.session } }
+        set { shared.withLock { $0.session = newValue } }
+    }
+
+    /// The session, once the workload has started.
+    var servingSession: (any GuestSession)? { shared.withLock { $0.state.isServing ? $0.session : nil } }
+
+    /// The time since ``RunStateMachine/begunAt``.
+    var age: Duration { clock.uptime() - state.begunAt }
+
+    func on(_ event: RunStateMachine.Event) -> [RunStateMachine.Effect] {
+        let now = clock.uptime()
+        return shared.withLock { $0.state.on(event, at: now) }
+    }
+
+    func note(_ fact: RunStateMachine.Fact) {
+        let now = clock.uptime()
+        shared.withLock { $0.state.note(fact, at: now) }
+    }
+
+    /// Records that the worker has paused or resumed the vCPUs.
+    func setPaused(_ isPaused: Bool) {
+        note(.paused(isPaused))
+        link.pause(isPaused)
+    }
+
+    /// Whether the guest's memory is a template's.
+    func sharesMemory() async throws -> Bool { try await (vmm as? any TemplateVMM)?.template() != nil }
+
+    /// Sends the worker a message, which it drops if this run is over by then.
+    func post(_ message: some WorkerMessage) { mailbox.post(Envelope(message, run: generation)) }
+
+    /// Starts a task that is cancelled and awaited when the run ends.
+    @discardableResult
+    func spawn(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+        shared.withLock { shared in
+            shared.lastTask += 1
+            let task = Task { [number = shared.lastTask] in
+                await body()
+                self.shared.withLock { $0.tasks[number] = nil }
+            }
+            shared.tasks[shared.lastTask] = task
+            return task
+        }
+    }
+
+    /// Repeats a request to the guest in the background until it succeeds. `limit` is also the pause between tries.
+    func spawnRetrying(
+        _ what: String, within limit: Duration, _ request: @escaping @Sendable () async throws -> Void
+    ) -> Task<Void, Never> {
+        spawn { [clock, logger] in
+            while !Task.isCancelled {
+                do { return try await withDeadline(limit, what, operation: request) } catch {
+                    logger.debug("guest request failed", metadata: ["request": "\(what)", "error": "\(error)"])
+                }
+                do { try await clock.sleep(limit) } catch { return }
+            }
+        }
+    }
+
+    /// Records an exec's output until it exits.
+    ///
+    /// - Parameter stream: The stream of a new exec, ignored if that has a recorder already. Nil attaches to the exec,
+    ///   and replaces the recorder of an earlier session.
+    func record(_ channel: ExecChannel, _ session: any GuestSession, stream: (any GuestExecStream)? = nil) {
+        let exec = channel.id
+        shared.withLock { shared in
+            guard stream == nil || shared.recorders[exec] == nil else { return }
+            shared.recorders[exec]?.cancel()
+            shared.recorders[exec] = Task<Int32?, Never> { [mailbox, generation, logger] in
+                do {
+                    let code = try await channel.record(session, stream)
+                    mailbox.post(Envelope(ExecRecorded(exec: exec, code: code), run: generation))
+                    return code
+                } catch {
+                    logger.debug("recording interrupted", metadata: ["exec": "\(exec)", "error": "\(error)"])
+                    return nil
+                }
+            }
+        }
+    }
+
+    /// The task that records an exec. It returns the exit code, or nil if it was interrupted.
+    func recorder(of exec: String) -> Task<Int32?, Never>? { shared.withLock { $0.recorders[exec] } }
+
+    func removeRecorder(of exec: String) { shared.withLock { $0.recorders[exec] = nil } }
+
+    /// Releases everything except the VMM.
+    func release() async {
+        let tasks = shared.withLock { $0.tasks.sorted { $0.key < $1.key }.map(\.value) }
+        let recorders = shared.withLock { Array($0.recorders.values) }
+        for task in tasks { task.cancel() }
+        for recorder in recorders { recorder.cancel() }
+        await session?.close()
+        for task in tasks { await task.value }
+        for recorder in recorders { _ = await recorder.value }
+        shared.withLock { $0.memory = nil }
+    }
+}

@@ -1,0 +1,160 @@
+package import CoveyGuestProtocol
+package import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+
+extension NodeAgent {
+    /// Starts a program in a machine's guest and returns its channel.
+    ///
+    /// Errors: ``ErrorCode/conflict`` where the machine does not run, ``ErrorCode/deadline`` where its guest does not
+    /// answer.
+    package func exec(_ machine: MachineID, _ request: GuestExecRequest) async throws -> ExecChannel {
+        let worker = try await runningWorker(machine)
+        let (session, generation) = try await worker.session(within: .seconds(60))
+        // A repeat of the same request finds its program recorded already.
+        if let channel = channels.channels(machine).first(where: { $0.id == request.id }) { return channel }
+        let journal = Journal(folder: node.layout.journal(machine, exec: request.id))
+        let program = request.program
+        let subject = Journal.Subject(
+            arguments: program.arguments, startedAt: node.clock.now(), user: program.user, terminal: program.terminal)
+        let logs = node.layout.logs(machine)
+        let recorded = try await node.pool.run {
+            try journal.describe(subject)
+            return try listFolder(logs)
+        }
+        try await prune(recorded, of: machine)
+        let stream = try await session.run(request)
+        return try await worker.follow(request.id, session, stream, generation: generation)
+    }
+
+    /// Removes the oldest of these recordings of programs that have ended, beyond the newest hundred.
+    private func prune(_ names: [String], of machine: MachineID) async throws {
+        guard names.count > NodeAgent.mostRecordings else { return }
+        let execs = names.filter { $0.hasPrefix("exec-") && !$0.hasPrefix("exec-\(mainExecID)") }.map {
+            String($0.dropFirst(5))
+        }
+        for exec in execs.dropLast(NodeAgent.mostRecordings) {
+            let open = channels.channels(machine).first { $0.id == exec }
+            if open == nil || open?.exitCode != nil { try await channels.remove(machine, exec) }
+        }
+    }
+
+    /// Recordings that a machine keeps, besides that of its own program; their ids sort by their time.
+    private static let mostRecordings = 100
+
+    /// The channel of a program that runs, or ran and was recorded. Errors: ``ErrorCode/notFound``.
+    package func channel(_ machine: MachineID, _ exec: String) async throws -> ExecChannel {
+        if let channel = channels.channels(machine).first(where: { $0.id == exec }) { return channel }
+        let recorded = Journal(folder: node.layout.journal(machine, exec: exec))
+        let isRecorded = try await node.pool.run { recorded.exists }
+        let record = try await repositories.machines.get(machine)
+        let isMain = exec == mainExecID && record.spec.program != nil
+        guard isRecorded || isMain else {
+            throw CoveyError.notFound("exec", exec, remedy: "list them: covey exec ls \(record.metadata.name)")
+        }
+        return channels.channel(machine, exec)
+    }
+
+    /// The programs that run in a machine's guest, and those whose recorded end nobody has discarded.
+    package func execs(_ machine: VirtualMachine) async throws -> [ExecRecord] {
+        let id = machine.metadata.id
+        var records = try await recordedExecs(machine)
+        do {
+            for info in try await runningWorker(id).session(within: .seconds(30)).session.execs()
+            where !info.id.hasPrefix(GuestShell.idPrefix) {
+                var record = try await node.pool.run { [node] in
+                    try ExecRecord(info.id, machine, Journal(folder: node.layout.journal(id, exec: info.id)))
+                }
+                record.running = info.exit == nil
+                record.exitCode = info.exit?.code
+                records[info.id] = record
+            }
+        } catch let error as CoveyError where error.code == .conflict {
+            // It does not run; what its programs came to was recorded. In one that is paused they are there.
+            if machine.spec.wanted == .paused { records = try await recordedExecs(machine, open: true) }
+        }
+        return records.values.sorted {
+            ($0.startedAt ?? .init(milliseconds: 0), $0.id) < ($1.startedAt ?? .init(milliseconds: 0), $1.id)
+        }
+    }
+
+    /// The programs that have a journal, by id: those that have ended, and where `open` all.
+    private func recordedExecs(_ machine: VirtualMachine, open: Bool = false) async throws -> [String: ExecRecord] {
+        let (layout, id) = (node.layout, machine.metadata.id)
+        return try await node.pool.run {
+            guard fileExists(layout.logs(id)) else { return [:] }
+            var records: [String: ExecRecord] = [:]
+            for name in try listFolder(layout.logs(id)) where name.hasPrefix("exec-") {
+                let exec = String(name.dropFirst("exec-".count))
+                let record = try ExecRecord(exec, machine, Journal(folder: layout.journal(id, exec: exec)))
+                if open || record.exitCode != nil { records[exec] = record }
+            }
+            return records
+        }
+    }
+
+    /// Sends a signal to a program in a guest.
+    package func signal(_ machine: MachineID, exec: String, _ number: Int32) async throws {
+        try await runningWorker(machine).session(within: .seconds(10)).session.signal(exec, number)
+    }
+
+    /// Removes the recording of a program that nobody will ask for again.
+    package func discard(_ machine: MachineID, exec: String) async throws {
+        try await channels.remove(machine, exec)
+    }
+
+    /// The pipe that a machine's serial port reads from. Errors: ``ErrorCode/conflict`` where it does not run,
+    /// ``ErrorCode/unsupported`` where its VMM has none.
+    package func consoleInput(_ machine: MachineID) async throws -> String {
+        try await runningWorker(machine).consoleInput()
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if the VM is paused.
+    package func checkAwake(_ machine: MachineID) async throws { try await worker(machine)?.checkAwake() }
+
+    /// What a machine has used. Errors: ``ErrorCode/conflict`` where it does not run.
+    package func figures(of machine: MachineID) async throws -> MachineFigures {
+        try await runningWorker(machine).figures()
+    }
+
+    /// What the programs in a machine listen on. Errors: ``ErrorCode/conflict`` where it does not run,
+    /// ``ErrorCode/unsupported`` for an agent that is too old.
+    package func listeningPorts(of machine: MachineID) async throws -> [ListeningPort] {
+        let session = try await runningWorker(machine).session(within: .seconds(30)).session
+        guard session.hello.abilities.contains(.figures) else {
+            throw CoveyError(
+                .unsupported, "the guest agent is too old to list listening ports", remedy: "restart the VM")
+        }
+        return try await session.listeningPorts()
+    }
+
+    /// A VM's worker. The API serves before the agent has listed and adopted its VMs, so this waits for both.
+    /// Errors: ``ErrorCode/notFound`` if the store has no such VM.
+    func runningWorker(_ machine: MachineID) async throws -> MachineAccess {
+        if let known = worker(machine), known.vm.slot.state.hasTriedRecovery { return known }
+        let (limit, what) = (Duration.seconds(60), "adopting vm \(machine)")
+        let found = try await workersChanged.wait(limit, what) { () async throws -> MachineAccess? in
+            if self.worker(machine) == nil { _ = try await self.repositories.machines.get(machine) }
+            return self.worker(machine)
+        }
+        return try await found.vm.slot.changes.wait(limit, what) { () async -> MachineAccess? in
+            found.vm.slot.state.hasTriedRecovery ? found : nil
+        }
+    }
+}
+
+extension ExecRecord {
+    /// What a journal says of a program.
+    fileprivate init(_ exec: String, _ machine: VirtualMachine, _ journal: Journal) throws {
+        let subject = try journal.subject()
+        let isMain = exec == mainExecID
+        let code = try journal.ending()
+        self.init(
+            id: exec, arguments: isMain ? machine.spec.program?.arguments ?? [] : subject?.arguments ?? [],
+            running: code == nil, exitCode: code,
+            startedAt: isMain ? machine.status.startedAt : subject?.startedAt,
+            user: isMain ? machine.spec.program?.user : subject?.user,
+            terminal: isMain ? machine.spec.program?.terminal ?? false : subject?.terminal ?? false)
+    }
+}

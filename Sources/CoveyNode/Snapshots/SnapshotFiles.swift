@@ -1,0 +1,90 @@
+internal import CoveyImages
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+
+/// The files of a node's snapshots: a disk on immutable layers and, if the VM was running, its memory.
+final class SnapshotFiles: Sendable {
+    private let node: NodeContext
+    private let records: Snapshots
+    private let disks: any MachineDiskStore
+    private let layers: DiskLayers
+    let memories: SnapshotMemories
+    /// Snapshots that are being imported.
+    let imports = Turns<SnapshotID>()
+
+    init(
+        _ node: NodeContext, records: Snapshots, disks: any MachineDiskStore, layers: DiskLayers,
+        memories: SnapshotMemories
+    ) {
+        self.node = node
+        self.records = records
+        self.disks = disks
+        self.layers = layers
+        self.memories = memories
+    }
+
+    func directory(_ template: TemplateID) -> KeptMemory { KeptMemory(folder: node.layout.snapshot(template)) }
+
+    /// The snapshot with a template's id; nil if the template is a fork's.
+    func snapshot(_ template: TemplateID) async throws -> Snapshot? {
+        try await ifFound { try await records.get(template.snapshot) }
+    }
+
+    /// Shares a VM's disk and saved memory with a snapshot. Idempotent while the VM does not run.
+    func capture(
+        _ template: TemplateID, of machine: VirtualMachine, memory: KeptMemory?, at: Timestamp, _ writer: MachineWriter
+    ) async throws {
+        let (layout, target) = (node.layout, directory(template))
+        try await layers.freeze(machine, for: template, sharingWith: layout.snapshotDisk(template))
+        try node.faults.reach("snapshot.disk")
+        let (record, written) = try await node.pool.run {
+            let record = try memory?.share(with: target)
+            let layer = layout.layer(template, run: machine.status.runGeneration)
+            return (record, try measure(layout.layers, prefix: layer.dropFirst(layout.layers.count + 1) + "."))
+        }
+        try node.faults.reach("snapshot.memory")
+        try await writer.snapshots.updateStatus(template.snapshot) { status in
+            status.state = .building
+            status.takenAt = at
+            status.memory = record?.size.map { ByteCount($0) }
+            status.disk = written
+            status.driver = record?.driver
+            status.vmmVersion = record?.vmmVersion
+            status.accelerator = record?.accelerator
+        }
+    }
+
+    /// Syncs a snapshot's memory, which its VM did not wait for. Idempotent.
+    /// Errors: ``ErrorCode/corrupt`` if the host has rebooted since, ``ErrorCode/deadline``.
+    func sync(_ template: TemplateID, within limit: Duration) async throws {
+        try await withDeadline(limit, "syncing the VM's memory to disk") { [node, memory = directory(template)] in
+            try await node.pool.run { try memory.secure(boot: node.bootID, $0) }
+        }
+        try node.faults.reach("snapshot.secured")
+    }
+
+    /// Removes a snapshot unless it is complete. Idempotent.
+    func abandon(_ template: TemplateID) async throws {
+        guard let snapshot = try await snapshot(template), snapshot.status.state.isAwaited else { return }
+        try await remove(template)
+    }
+
+    /// Removes a snapshot's files and then its record, so that a failure can be retried. Idempotent.
+    func remove(_ template: TemplateID) async throws {
+        try await node.pool.run { try self.directory(template).remove() }
+        try await disks.remove(at: node.layout.snapshotDisk(template))
+        try node.faults.reach("snapshot.files")
+        try await layers.collect()
+        try await records.remove(template.snapshot)
+    }
+}
+
+/// The disk space of a directory's files whose names have a prefix. Blocks.
+private func measure(_ directory: String, prefix: Substring) throws -> ByteCount {
+    var sum: Int64 = 0
+    for name in try listFolder(directory) where name.hasPrefix(prefix) {
+        sum += try FileFacts("\(directory)/\(name)").allocated
+    }
+    return ByteCount(sum)
+}

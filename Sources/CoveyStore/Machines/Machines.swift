@@ -1,0 +1,218 @@
+package import CoveyModel
+
+/// Machines: what is wanted of them and what was seen.
+///
+/// A mutating call with a request id can be repeated: the repeat returns the first result, with the resource as it
+/// stands now. ``ErrorCode/outcomeUnknown`` is resolved in here by reading back, and thrown only where that fails too.
+package struct Machines: Sendable {
+    /// So many machines fit on a node: each has a uid slot of its own.
+    package static let slotsPerNode = 4096
+
+    let core: RepositoryCore
+    var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
+
+    init(_ core: RepositoryCore) { self.core = core }
+
+    /// Makes a machine bound to a node, with its name, its uid slot and its operation, in one transaction.
+    ///
+    /// - Parameters:
+    ///   - ttl: How long after it was made it is deleted; nil is never.
+    ///   - requestID: The caller's request id; a repeat with the same content returns the first result.
+    /// - Throws: ``ErrorCode/conflict`` where the name is taken, the request id was used for something else, or the
+    ///   image is being deleted, an address or a port is taken;
+    ///   ``ErrorCode/invalid`` for a bad name; ``ErrorCode/exhausted`` where the node has no uid slot left.
+    package func create(
+        _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID,
+        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine
+    ) async throws -> (machine: VirtualMachine, operation: Operation) {
+        let machine = try make(tenant, name, labels, spec, node, ttl)
+        // What names meant at the time of the first try does not make a repeat another request.
+        var asked = spec
+        asked.imageID = nil
+        asked.kernelID = nil
+        for index in asked.volumes.indices { asked.volumes[index].volumeID = nil }
+        for index in asked.networks.indices { asked.networks[index].networkID = nil }
+        // Counted from 1970, so that it says how long and not until when.
+        asked.expiresAt = ttl.map { Timestamp(milliseconds: $0.wholeMilliseconds) }
+        // What a copy is like, its source says.
+        let digest =
+            try spec.source.map { RecordCoding.digest(["clone", $0.machine.description, name].map { Array($0.utf8) }) }
+            ?? core.digest(kind, name, labels, asked)
+        do {
+            return try await create(machine, node, requestID, kind, digest)
+        } catch let error as CoveyError
+            where spec.imageID != nil || spec.source != nil || !spec.volumes.isEmpty || !spec.networks.isEmpty
+            || !spec.ports.isEmpty
+        {
+            // The machine that has the volume, the address or the port may be the one that this request made before;
+            // its image may be gone.
+            guard let first = try await table.earlier(error, tenant, requestID: requestID, digest: digest) else {
+                throw error
+            }
+            return first
+        }
+    }
+
+    private func create(
+        _ machine: VirtualMachine, _ node: NodeID, _ requestID: String, _ kind: OperationKind, _ digest: String
+    ) async throws -> (machine: VirtualMachine, operation: Operation) {
+        let metadata = machine.metadata
+        var tries = 0
+        let made = try await table.create(
+            machine, node: node, bound: true, requestID: requestID, kind: kind, digest: digest
+        ) { draft, machine in
+            if tries > 0 { core.slots.forget(node) }
+            tries += 1
+            let slot = try await reserveSlot(node)
+            draft.create(KeySpace.uid(node, slot), Array(metadata.id.description.utf8))
+            let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
+            draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
+            try await claim(for: &machine, on: node, &draft)
+            try await Events(core: core).add(
+                [Happening(.created, "created from \(machine.spec.image)")],
+                about: ResourceReference("vm", metadata.name), metadata.id.description, tenant: metadata.tenant,
+                isNew: true, &draft)
+            return slot
+        }
+        return (made.resource, made.operation)
+    }
+
+    /// A change as it is carried out now.
+    package func resolved(_ change: MachineLifeChange) -> MachineLifeChange { change.resolved(at: core.now()) }
+
+    /// A machine by id. Errors: ``ErrorCode/notFound``; ``ErrorCode/corrupt`` for a record that cannot be read.
+    package func get(_ id: MachineID) async throws -> VirtualMachine {
+        try await table.load(id).resource
+    }
+
+    /// A machine by name, id, or an unambiguous beginning (8 digits or more) or end of an id.
+    ///
+    /// Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict`` for an ambiguous one, ``ErrorCode/corrupt``.
+    package func get(_ tenant: Tenant, _ reference: String) async throws -> VirtualMachine {
+        try await table.resolve(tenant, reference).resource
+    }
+
+    /// The machines of a tenant, or of all (nil), that have all the labels.
+    package func list(
+        _ tenant: Tenant? = nil, labels: [String: String] = [:]
+    ) async throws -> Listing<VirtualMachine> {
+        try await table.list(tenant, labels: labels)
+    }
+
+    /// The machines bound to a node.
+    package func list(node: NodeID) async throws -> Listing<VirtualMachine> {
+        let (bindings, revision) = try await core.store.list(KeySpace.bindings(node))
+        var listing = Listing<VirtualMachine>(items: [], setAside: [], revision: revision)
+        for binding in bindings {
+            guard let id = KeySpace.boundMachine(binding.key) else {
+                listing.setAside.append(SetAside(key: binding.key, reason: "unrecognized key"))
+                continue
+            }
+            do {
+                let record = try table.read(binding) { try BindingRecord.format.decode($0) }
+                listing.items.append(try await table.load(record.tenant, id).loaded.resource)
+            } catch let error as CoveyError {
+                switch error.code {
+                // Removed since the bindings were read.
+                case .notFound: continue
+                case .corrupt: listing.setAside.append(SetAside(key: binding.key, reason: error.description))
+                case _: throw error
+                }
+            }
+        }
+        return listing
+    }
+
+    /// The machine's uid slot on its node, from 0; its own as long as the machine exists.
+    package func uidSlot(_ id: MachineID) async throws -> Int {
+        let loaded = try await table.load(id)
+        guard let slot = loaded.record.uidSlot else {
+            throw CoveyError(.corrupt, "\(loaded.specEntry.key): the VM has no uid slot")
+        }
+        return slot
+    }
+
+    /// Those of the ports that machines of a node keep others from publishing.
+    package func claimed(_ ports: [PublishedPort], on node: NodeID) async throws -> Set<PublishedPort> {
+        try await PortClaims(core).claimed(ports, on: node)
+    }
+
+    /// Changes what was seen; the spec's revision stays. `change` has to be idempotent and may be called several times.
+    @discardableResult
+    package func updateStatus(
+        _ id: MachineID, change: @Sendable (inout MachineStatus) throws -> Void
+    ) async throws -> VirtualMachine {
+        try await table.updateStatus(id, change: change)
+    }
+
+    /// Removes all keys of a machine in one transaction: records, name, binding, uid slot, finished runs; idempotent.
+    /// Its operations stay until they are pruned.
+    ///
+    /// Its volumes are detached with it, its addresses rest, its ports are free.
+    ///
+    /// Errors: ``ErrorCode/conflict`` while a run of it is not finished.
+    package func remove(_ id: MachineID) async throws {
+        try await table.remove(id) { loaded, draft in
+            try await table.tell([Happening(.deleted, "deleted")], loaded, &draft)
+            try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
+            let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
+            for network in networks { try await addresses.release(network, of: id, &draft) }
+            try await addresses.clean(networks, &draft)
+            guard let node = loaded.record.node else { return }
+            try await PortClaims(core).change(loaded.record.spec.ports, to: [], of: id, on: node, &draft)
+            let runs = try await core.store.list(KeySpace.runs(node, id)).entries
+            for entry in runs {
+                let run = try table.read(entry) { try Run.format.decode($0) }
+                guard run.state == .finished else { throw Runs.unfinished(loaded.record.name, run) }
+            }
+            // What one transaction cannot hold goes first.
+            let rest = runs.suffix(32)
+            for entry in runs.dropLast(32) {
+                _ = try await core.store.transact(Transaction(success: [.delete(entry.key)]))
+            }
+            for entry in rest { draft.delete(entry.key) }
+            draft.delete(KeySpace.binding(node, id))
+            if let slot = loaded.record.uidSlot { draft.delete(KeySpace.uid(node, slot)) }
+        }
+    }
+
+    /// The VMs of a node, and changes of their specs. A VM that is rebound to another node counts as removed.
+    package func watch(node: NodeID) -> ChangeStream<VirtualMachine> {
+        let follower = Follower<VirtualMachine>(
+            store: core.store, prefix: KeySpace.bindings(node), list: { try await list(node: node) },
+            identify: { KeySpace.boundMachine($0) },
+            read: { id in
+                do { return try await writer(for: id, on: node).load() } catch is MachineRebound {
+                    throw CoveyError.notFound("vm", id.description)
+                }
+            })
+        return ChangeStream { try await follower.next() }
+    }
+
+    /// The machines of a tenant, or of all (nil): changes of what is wanted and of what was seen.
+    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<VirtualMachine> { table.watch(tenant) }
+
+    /// Reserves the lowest free uid slot of a node.
+    private func reserveSlot(_ node: NodeID) async throws -> Int {
+        if let slot = core.slots.take(node, limit: Machines.slotsPerNode) { return slot }
+        let used = try await core.store.list(KeySpace.uids(node)).entries.compactMap { KeySpace.slot($0.key) }
+        core.slots.learn(node, used: Set(used))
+        guard let slot = core.slots.take(node, limit: Machines.slotsPerNode) else { throw Machines.full(node) }
+        return slot
+    }
+
+    /// The refusal of a node whose uid slots are all taken.
+    static func full(_ node: NodeID) -> CoveyError {
+        CoveyError(
+            .exhausted, "node \(node) has reached its limit of \(Machines.slotsPerNode) VMs",
+            remedy: "remove unused VMs")
+    }
+}
+
+extension MachineStatus {
+    /// Shows the addresses and ports that a spec gives.
+    mutating func show(_ spec: MachineSpec) {
+        addresses = spec.addresses.map(\.description)
+        ports = spec.ports.map(\.description)
+    }
+}
