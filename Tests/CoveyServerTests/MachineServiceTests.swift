@@ -239,7 +239,7 @@ import Testing
                 let again = await failure { try await client.renameMachine("web", to: "shop") }
                 #expect(again?.code == .notFound && again?.remedy != nil)
                 let taken = await failure { try await client.renameMachine("shop", to: "db") }
-                #expect(taken?.code == .conflict && taken?.message == "vm db exists already")
+                #expect(taken?.code == .conflict && taken?.message == "vm db already exists")
                 for name in ["", "Shop", "a.b", "-a"] {
                     #expect((await failure { try await client.renameMachine("shop", to: name) })?.code == .invalid)
                 }

@@ -356,7 +356,7 @@ struct PublishedPortsTests {
             _ = try await fixture.machines.create(
                 .standard, name: "two", spec: tooMany, node: fixture.node, requestID: "two")
         }
-        #expect(error?.code == .invalid && error?.message.contains("33 published ports") == true)
+        #expect(error?.code == .invalid && error?.message.contains("too many published ports (33)") == true)
     }
 
     @Test(

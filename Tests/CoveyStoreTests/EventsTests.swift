@@ -29,7 +29,7 @@ struct EventsTests {
         }
         #expect(try await reasons(fixture) == [.created, .scheduled, .started, .ready, .stopped])
         let last = try #require(try await fixture.repositories.events.list(.standard).items.last)
-        #expect(last.message == "its program ended with code 3")
+        #expect(last.message == "its command exited with code 3")
         #expect(last.target == ResourceReference("vm", "web") && last.targetID == id.description)
         try await fixture.machines.remove(id)
         #expect(try await reasons(fixture).last == .deleted)

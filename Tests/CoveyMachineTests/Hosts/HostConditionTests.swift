@@ -99,7 +99,7 @@ struct HostConditionTests {
             #expect(inspected.code == 1 && inspected.isClearError, "\(inspected)")
             try await eventually("the doctor says what cannot be read") {
                 let doctor = try await host.succeed("doctor").text
-                return doctor.contains("not RecordsReadable: 1 cannot be read") && doctor.contains("\(before.id)")
+                return doctor.contains("not RecordsReadable: 1 unreadable record") && doctor.contains("\(before.id)")
             }
             #expect(try host.machineProcesses(before.id) == [before.status.pid])
             try await host.killDaemon()

@@ -54,7 +54,7 @@ struct NetworkTests {
             let files = try await host.guest("deux", "cat /etc/hostname; grep -c two /etc/hosts; ping -c 1 -W 3 deux")
             #expect(files.text.hasPrefix("deux\n0\n") && files.text.contains("1 packets received"), "\(files)")
             let named = try await host.run("vm", "rename", "deux", "one")
-            #expect(named.code == 4 && named.error.contains("vm one exists already"), "\(named)")
+            #expect(named.code == 4 && named.error.contains("vm one already exists"), "\(named)")
 
             try await host.succeed("vm", "rm", "-f", "deux")
             let gone = try await host.guest("one", "nslookup deux.vm")

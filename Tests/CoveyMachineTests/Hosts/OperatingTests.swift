@@ -55,7 +55,7 @@ struct OperatingTests {
             #expect(found["store.readable"]?.state == (isInFile ? "failure" : "pass"), "\(found)")
             #expect(found["permission.state"]?.state == "failure", "\(found)")
             let fixed = try await host.run("doctor", "--fix", "--root", host.root)
-            #expect(fixed.code == 1 && fixed.error.contains("gave \(host.root)/state the mode 0700"), "\(fixed)")
+            #expect(fixed.code == 1 && fixed.error.contains("set the mode of \(host.root)/state to 0700"), "\(fixed)")
             #expect(try FileFacts("\(host.root)/state").mode == 0o700)
             try host.configure("nosuch: 1\n")
             #expect(try await findings(host)["config.readable"]?.state == "failure")

@@ -21,7 +21,7 @@ struct SnapshotTests {
         try await eventually("it counts") { try await counted("past").count > 5 }
         let boot = try await host.bootID("past")
         let taken = try await host.succeed("snapshot", "create", "past", "then")
-        #expect(taken.lines == ["then"] && taken.error.contains("stood still for"), "\(taken)")
+        #expect(taken.lines == ["then"] && taken.error.contains("was paused for"), "\(taken)")
         #expect(try await host.bootID("past") == boot)
         let after = try await counted("past").count
         try await eventually("it goes on") { try await counted("past").count > after }

@@ -56,7 +56,7 @@ struct StackTests {
         let changed = try await apply(
             Self.shop.replacing("tier: web", with: "tier: front").replacing("after: [db]", with: "cpus: 2"))
         #expect(changed.code == 0 && actions(changed)["web"] == "change", "\(changed)")
-        #expect(changed.error.contains("cpus of web: at its next start"), "\(changed)")
+        #expect(changed.error.contains("cpus of web will change at its next start"), "\(changed)")
         #expect(try await host.inspect("web").status.pid == before.status.pid)
         #expect(try await host.succeed("vm", "ls", "-l", "tier=front", "-q").lines == ["web"])
 
@@ -92,7 +92,7 @@ struct StackTests {
         try writeFileAtomically(file, Array(text.utf8), mode: 0o644)
         let refused = try await host.run("apply", "-f", file)
         #expect(refused.code == 2 && refused.isClearError, "\(refused)")
-        #expect(refused.error.contains("\(file):12:13: \"lots\" is no memory"), "\(refused)")
+        #expect(refused.error.contains("\(file):12:13: \"lots\" is not valid for memory"), "\(refused)")
         #expect(try await host.succeed("vm", "ls", "-q").lines == machines)
         let missing = try await host.run("apply", "-f", "\(host.folder)/no.yaml")
         #expect(missing.code == 3 && missing.isClearError, "\(missing)")

@@ -38,7 +38,7 @@ struct TerminalTests {
             let before = try await first.settings()
             try await host.succeed("vm", "create", "--name", "line", "--no-start", "busybox")
             try await first.line("covey console line")
-            try await first.shows("leaves it")
+            try await first.shows("to detach")
             try await host.succeed("vm", "start", "line")
             try await host.succeed(
                 "exec", "-d", "line", "--", "setsid", "sh", "-c",
@@ -47,7 +47,7 @@ struct TerminalTests {
             try await first.line("echo one-$((1 + 1))")
             try await first.shows("one-2")
             try await second.line("covey console line")
-            try await second.shows("writes; you look on")
+            try await second.shows("has write access")
             try await second.line("echo never-$((1 + 1))")
             try await first.line("echo two-$((1 + 1))")
             try await second.shows("two-2")
@@ -55,14 +55,14 @@ struct TerminalTests {
             try await second.type("C-]")
             try await second.ends(with: "outer$")
             try await second.line("covey console --take line")
-            try await first.shows("writes; you look on")
+            try await first.shows("has write access")
             try await second.line("echo three-$((1 + 1))")
             try await first.shows("three-2")
             try await first.type("C-]")
             try await first.ends(with: "outer$")
             #expect(try await first.settings() == before)
             try await host.succeed("vm", "rm", "-f", "line")
-            try await second.shows("line has ended")
+            try await second.shows("line has stopped")
         } catch {
             try await first.end()
             try await second.end()
@@ -212,7 +212,7 @@ struct LongTerminalTests {
             try await screen.type("C-p", "C-q")
             try await screen.becomes("says how to come back") { text in
                 // The id does not fit into one line.
-                text.split(separator: "\n").joined().contains("come back with: covey attach leave/\(id)")
+                text.split(separator: "\n").joined().contains("reattach with: covey attach leave/\(id)")
             }
             for signal in ["TERM", "INT", "HUP", "QUIT"] {
                 try await screen.clear()
@@ -220,7 +220,7 @@ struct LongTerminalTests {
                 try await screen.becomes("is the one that was left") { $0 == seen }
                 let client = try await screen.foreground(named: "covey")
                 try await runProgram("kill", ["-\(signal)", "\(client)"]).expectSuccess()
-                try await screen.shows("come back with")
+                try await screen.shows("reattach with")
             }
             let table = try await host.succeed("exec", "ls", "leave").lines
             #expect(table.first?.split(separator: " ") == ["ID", "STATE", "STARTED", "USER", "TERMINAL", "COMMAND"])
@@ -265,7 +265,7 @@ struct LongTerminalTests {
             _ = kill(vmm, SIGSTOP)
             // The user can leave a guest that answers nobody.
             try await screen.type("C-p", "C-q")
-            try await screen.shows("come back with")
+            try await screen.shows("reattach with")
             let refused = try await host.run("exec", "gone", "--", "true", limit: .seconds(80))
             #expect(refused.code == 125 && refused.error.hasPrefix("error: "), "\(refused)")
             _ = kill(vmm, SIGCONT)
@@ -273,7 +273,7 @@ struct LongTerminalTests {
             try await screen.line("covey attach gone/\(id)")
             try await screen.ends(with: "inner>")
             _ = kill(vmm, SIGKILL)
-            try await screen.shows("error: vm gone has ended, and the program with it")
+            try await screen.shows("error: vm gone stopped while the process was running")
             try await screen.ends(with: "outer$")
         }
     }

@@ -172,7 +172,7 @@ struct WorkspaceTests {
         // A repository of the machine's own comes by no pull.
         try await user.machine("owned", "cd /workspace && git init -q lib && echo x > lib/new")
         let inner = try await user.run("workspace", "pull", "-C", repository)
-        #expect(inner.code == 0 && inner.error.contains("lib is a repository that the machine made"), "\(inner)")
+        #expect(inner.code == 0 && inner.error.contains("lib is a repository created in the VM"), "\(inner)")
         let kept = try await user.run("workspace", "close", "owned")
         #expect(kept.code == 4 && kept.isClearError && kept.error.contains("repository lib"), "\(kept)")
         try await user.machine("owned", "rm -rf /workspace/lib")

@@ -10,7 +10,7 @@ struct DiskStrategyTests {
         .host("disk:\n  strategy: copy\n"))
     func copied() async throws {
         let host = try await TestHost.current()
-        #expect(try await host.succeed("doctor").text.contains("disks by copy: available, chosen"))
+        #expect(try await host.succeed("doctor").text.contains("disk strategy copy: available, selected"))
         try await host.succeed("vm", "create", "--name", "copied", "--disk", "100M", "busybox")
         let id = try await host.inspect("copied").id
         #expect(fileExists("\(host.root)/vms/\(id)/root.raw"))
@@ -40,7 +40,7 @@ struct DiskStrategyTests {
     private func run(_ host: TestHost) async throws {
         try await host.start()
         try await host.importKernel()
-        #expect(try await host.succeed("doctor").text.contains("disks by reflink: available, chosen"))
+        #expect(try await host.succeed("doctor").text.contains("disk strategy reflink: available, selected"))
         let outcome = try await host.succeed(
             "run", "--rm", "--disk", "200M", "busybox", "--", "sh", "-c", "df -m / | tail -n 1")
         let size = outcome.text.split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0

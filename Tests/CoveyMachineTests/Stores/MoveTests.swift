@@ -51,7 +51,7 @@ struct MoveTests {
                     #expect(try await move(host, to: new, dyingAt: point).code == 137, "\(point)")
                     // Nothing is decided yet: the new one is refused, the old one goes on.
                     try host.configure("store: \(new)\n")
-                    #expect(try await refusal(host).contains("kept in \(old)"), "\(point)")
+                    #expect(try await refusal(host).contains("stored in \(old)"), "\(point)")
                     try host.configure("store: \(old)\n")
                     try await host.start()
                     #expect(try await host.inspect("one").status.pid == before.status.pid)
@@ -67,7 +67,7 @@ struct MoveTests {
                         try host.configure("store: \(old)\n")
                     }
                     #expect(try await move(host, to: new, dyingAt: point).code == 137, "\(point)")
-                    #expect(try await refusal(host).contains("kept in \(new)"), "\(point)")
+                    #expect(try await refusal(host).contains("stored in \(new)"), "\(point)")
                 }
                 let done = try await move(host, to: new)
                 #expect(done.code == 0 && done.text.contains(new), "\(done)")
@@ -84,7 +84,7 @@ struct MoveTests {
             try await host.stopDaemon()
             try removeFile("\(host.root)/state/store.json")
             try host.configure("store: \(etcd.address())\n")
-            #expect(try await refusal(host).contains("kept in sqlite"))
+            #expect(try await refusal(host).contains("stored in sqlite"))
             try host.configure("")
             try await host.start()
             #expect(try await host.bootID("one") == boot)
@@ -115,7 +115,7 @@ struct MoveTests {
                     host.programs.covey, ["system", "restore", file, "--root", host.root, "--replace"],
                     environment: ["COVEY_FAULT_POINT": point])
                 #expect(killed.code == 137)
-                #expect(try await refusal(host).contains("not whole"), "\(point)")
+                #expect(try await refusal(host).contains("is incomplete"), "\(point)")
             }
             let whole = try await restore("--replace")
             #expect(whole.code == 0, "\(whole)")
@@ -125,7 +125,7 @@ struct MoveTests {
 
             // The same into an etcd.
             let elsewhere = try await restore("--store", etcd.address())
-            #expect(elsewhere.code == 4 && elsewhere.error.contains("kept in sqlite"), "\(elsewhere)")
+            #expect(elsewhere.code == 4 && elsewhere.error.contains("stored in sqlite"), "\(elsewhere)")
             let there = try await restore("--store", etcd.address(), "--replace")
             #expect(there.code == 0, "\(there)")
             try host.configure("store: \(etcd.address())\n")

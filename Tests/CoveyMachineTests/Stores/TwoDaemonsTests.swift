@@ -108,7 +108,7 @@ struct TwoDaemonsTests {
             let third = try await Self.host("one", pair.etcd)
             try third.spawnDaemon()
             #expect(try await third.daemonEnded() == .exited(4))
-            #expect(try third.logTail().contains("the node name one is another daemon's"))
+            #expect(try third.logTail().contains("the node name one is in use by another daemon"))
             // It has begun nothing: no guard, no machine, no mount.
             #expect(try third.guards().isEmpty)
             try removeTree(third.folder)
@@ -170,7 +170,7 @@ struct TwoDaemonsTests {
         var failure: (any Error)?
         do {
             try host.spawnDaemon()
-            try await eventually("it says that it waits") { try host.logTail().contains("the daemon waits for it") }
+            try await eventually("it says that it waits") { try host.logTail().contains("waiting for the store to") }
             let early = try await host.run("ps")
             #expect(early.code == 5 && early.isClearError, "\(early)")
             try etcd.start()

@@ -39,7 +39,7 @@ struct DebianTests {
         let killer = try await killed
         #expect(killer.code == 125, "\(killer)")
         #expect(killer.text == "before\n")
-        #expect(killer.error == "covey: the guest agent has ended, and with it the way to this program\n")
+        #expect(killer.error == "covey: the guest agent has exited; the connection to this process is lost\n")
         #expect(try await host.succeed("exec", "bare", "--", "echo", "here").text == "here\n")
         #expect(try await host.bootID("bare") == boot)
         #expect(try host.machineProcesses(before.id) == [before.status.pid])
