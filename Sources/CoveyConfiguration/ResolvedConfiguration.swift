@@ -59,6 +59,7 @@ package struct ResolvedConfiguration: Sendable {
             catalogCA: try reader.path(.catalogCA), network: try reader.word(.networkMode),
             names: try reader.endpoint(.networkNames), resolvers: try reader.addresses(.networkResolvers),
             taps: try reader.number(.networkTaps, 0...256), guestProxy: try reader.text(.guestProxy),
+            guestKernelArguments: try reader.kernelArguments(),
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority))
@@ -200,6 +201,15 @@ private struct SettingReader {
         }
     }
 
+    /// The kernel truncates its command line at 2,048 bytes, and the drivers need part of that.
+    func kernelArguments() throws -> [String] {
+        let line = try text(.guestKernelArguments) ?? ""
+        guard line.utf8.count <= 512 else {
+            throw CoveyError(.invalid, "guest.kernel-arguments is longer than 512 bytes", remedy: "remove some arguments")
+        }
+        return line.split(whereSeparator: \.isWhitespace).map(String.init)
+    }
+
     /// `ADDRESS:PORT`, with brackets around IPv6; nil where it is empty.
     func endpoint(_ key: SettingKey) throws -> DaemonConfiguration.Endpoint? {
         let (value, source) = try raw(key)
@@ -326,7 +336,7 @@ private struct SettingReader {
         case .networkNames: "127.0.0.153:5354"
         case .networkTaps: "8"
         case .catalogCA, .catalogSources, .etcdAuthority, .etcdJoin, .etcdListen, .guestCA, .guestProxy, .imageMirror,
-            .networkResolvers, .nodeName, .programGuard,
+            .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup:
             ""

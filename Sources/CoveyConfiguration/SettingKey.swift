@@ -9,6 +9,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case etcdJoin = "etcd.join"
     case etcdListen = "etcd.listen"
     case guestCA = "guest.ca"
+    case guestKernelArguments = "guest.kernel-arguments"
     case guestProxy = "guest.proxy"
     case imageMirror = "image.mirror"
     case logLevel = "log.level"
@@ -44,7 +45,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
         switch self {
         case .apiRateLimit, .logLevel, .machineCPUs, .machineMemory: true
         case .catalogCA, .catalogSources, .consoleLimit, .diskStrategy, .etcdAuthority, .etcdJoin, .etcdListen,
-            .guestCA,
+            .guestCA, .guestKernelArguments,
             .guestProxy, .imageMirror, .machineAccel, .networkMode, .networkNames, .networkResolvers, .networkTaps,
             .nodeName, .programGuard, .programGuest, .programQEMU, .programCloudHypervisor, .registryAuthorities,
             .registryMirrors,
@@ -69,6 +70,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
             "ADDRESS:PORT on which the managed etcd member serves other hosts; peers use the next port "
                 + "(default: local only)"
         case .guestCA: "PEM file of additional CAs that VMs trust"
+        case .guestKernelArguments: "space-separated additions to the kernel command line of every VM"
         case .guestProxy: "HTTP proxy for processes in VMs, as http://HOST:PORT"
         case .imageMirror: "mirror for building Debian images (default: apt's mirror)"
         case .logLevel: "log level: trace, debug, info, notice, warning, error or critical"

@@ -101,6 +101,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.spareTaps = configuration.taps
         settings.guestAuthorities = configuration.guestCA
         settings.node.proxy = configuration.guestProxy
+        settings.node.kernelArguments = configuration.guestKernelArguments
         settings.registries = RegistrySettings(
             plainHTTP: configuration.registryPlainHTTP, mirrors: configuration.registryMirrors,
             authorities: configuration.registryAuthorities.map { [$0] } ?? [])

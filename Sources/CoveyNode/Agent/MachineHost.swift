@@ -144,6 +144,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var certificates: [String] = []
     /// The HTTP proxy of machines' programs, as a URL; nil is none.
     package var proxy: String?
+    /// Additions to the kernel command line of every VM.
+    package var kernelArguments: [String] = []
 
     /// The defaults.
     package init() {}

@@ -157,9 +157,12 @@ final class TestHost: Sendable {
 
     /// Starts the daemon, and does not wait.
     func spawnDaemon(faultPoint: String? = nil) throws {
+        // Address randomisation makes QEMU 7.2 translate the libraries again for every process.
+        var environment = ["COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"]
+        environment["COVEY_FAULT_POINT"] = faultPoint
         let child = try Child(
             enter + [programs.covey, "daemon", "--root", root],
-            environment: faultPoint.map { ["COVEY_FAULT_POINT": $0] } ?? [:], log: log)
+            environment: environment, log: log)
         state.withLock { $0.daemon = child }
     }
 

@@ -100,6 +100,7 @@ final class StartPreparation {
             memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id),
             consoleLimit: vm.settings.consoleLimit, user: vm.node.instance.user(slot: slot),
             slots: machine.status.shape?.slots?.count ?? 0)
+        plan.kernelArguments = vm.settings.kernelArguments
         plan.givesMemoryBack = machine.status.shape?.givesMemoryBack ?? false
         return plan
     }
