@@ -137,7 +137,7 @@ let surfaces: [Target] = [
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            argumentParser, crypto,
+            argumentParser, crypto, subprocess,
         ]),
     module(
         "CoveyServer",

@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
-internal import Synchronization
+internal import Subprocess
 
 /// How a run of git ended.
 struct GitOutcome: Sendable {
@@ -43,7 +43,6 @@ struct GitProgram: Sendable {
     /// What goes to standard input.
     enum Input: Sendable {
         case nothing
-        /// At most 32 KiB.
         case bytes([UInt8])
     }
 
@@ -54,17 +53,13 @@ struct GitProgram: Sendable {
     private static let outputLimit = 256 << 20
     private static let errorLimit = 16 << 10
 
-    private let path: String
-    private let pool = BlockingPool("covey-git")
-
     /// git, as `PATH` has it. Errors: ``ErrorCode/unsupported`` where it is not installed.
     init() throws(CoveyError) {
         let folders = (ProcessEnvironment["PATH"] ?? "/usr/local/bin:/usr/bin:/bin").split(separator: ":")
-        guard let folder = folders.first(where: { access("\($0)/git", X_OK) == 0 }) else {
+        guard folders.contains(where: { access("\($0)/git", X_OK) == 0 }) else {
             throw CoveyError(
                 .unsupported, "git is not installed on this host", remedy: "install it: apt-get install git")
         }
-        path = "\(folder)/git"
     }
 
     /// Runs git and returns how it ended, whatever the exit code.
@@ -77,24 +72,27 @@ struct GitProgram: Sendable {
         _ arguments: [String], in folder: String, settings: Settings = .user, environment: [String: String] = [:],
         input: Input = .nothing, limit: Duration = GitProgram.short
     ) async throws -> GitOutcome {
-        let plan = self.environment(settings, environment)
-        let words = [path] + arguments
+        var variables: [Environment.Key: String] = [:]
+        for (name, value) in self.environment(settings, environment) {
+            if let key = Environment.Key(rawValue: name) { variables[key] = value }
+        }
+        var options = PlatformOptions()
+        options.createSession = true
+        options.teardownSequence = [.gracefulShutDown(toProcessGroup: true, allowedDurationToNextStep: .seconds(3))]
+        let configuration = Configuration(
+            executable: .name("git"), arguments: Arguments(["-C", folder] + arguments), environment: .custom(variables),
+            platformOptions: options)
+        let bytes: [UInt8] = if case .bytes(let bytes) = input { bytes } else { [] }
         return try await withDeadline(limit, "git \(arguments.first { !$0.hasPrefix("-") } ?? "")") {
-            let child = try await pool.run { try GitChild(words, environment: plan, folder: folder, input: input) }
-            return try await withTaskCancellationHandler {
-                async let output = pool.run { try child.readOutput(limit: GitProgram.outputLimit) }
-                async let error = pool.run { try child.readError(limit: GitProgram.errorLimit) }
-                let ending = try await pool.run { try child.end() }
-                let code: Int32 =
-                    switch ending {
-                    case .exited(let code): code
-                    case .signalled(let signal): 128 + signal
-                    }
-                return GitOutcome(
-                    code: code, output: try await output, error: String(decoding: try await error, as: UTF8.self))
-            } onCancel: {
-                child.kill()
-            }
+            let result = try await Subprocess.run(
+                configuration, input: .array(bytes), output: .bytes(limit: Self.outputLimit), error: .bytes(limit: Self.outputLimit))
+            let code: Int32 =
+                switch result.terminationStatus {
+                case .exited(let code): code
+                case .signaled(let signal): 128 + signal
+                }
+            let error = String(decoding: result.standardError.suffix(Self.errorLimit), as: UTF8.self)
+            return GitOutcome(code: code, output: result.standardOutput, error: error)
         }
     }
 
@@ -112,7 +110,7 @@ struct GitProgram: Sendable {
         return outcome
     }
 
-    private func environment(_ settings: Settings, _ more: [String: String]) -> [String] {
+    private func environment(_ settings: Settings, _ more: [String: String]) -> [String: String] {
         var all = ProcessEnvironment.all.filter { name, _ in
             guard name.hasPrefix("GIT_") else { return true }
             return settings == .user && (name.hasPrefix("GIT_CONFIG") || name == "GIT_CEILING_DIRECTORIES")
@@ -127,83 +125,6 @@ struct GitProgram: Sendable {
             all["GIT_ATTR_NOSYSTEM"] = "1"
         }
         for (name, value) in more { all[name] = value }
-        return all.map { "\($0.key)=\($0.value)" }.sorted()
-    }
-}
-
-/// A run of git: in a session of its own, so that all of it can be ended. Its calls block.
-private final class GitChild: Sendable {
-    private let pid: Int32
-    private let descriptor: ProcessDescriptor
-    private let output: FileDescriptor
-    private let error: FileDescriptor
-    private let isOver = Mutex(false)
-
-    init(_ arguments: [String], environment: [String], folder: String, input: GitProgram.Input) throws {
-        var outputs = try makePipe()
-        var errors = try makePipe()
-        let writing = outputs.takeSecond()
-        let saying = errors.takeSecond()
-        var descriptors = [1: writing.raw, 2: saying.raw] as [Int32: Int32]
-        var given: FileDescriptor?
-        if case .bytes(let bytes) = input {
-            guard bytes.count <= 32 << 10 else { throw CoveyError(.internalError, "the input for git is too large") }
-            var inputs = try makePipe()
-            let reading = inputs.takeFirst()
-            let filling = inputs.takeSecond()
-            try writeAll(filling.raw, bytes)
-            descriptors[0] = reading.raw
-            given = consume reading
-        }
-        let plan = SpawnPlan(
-            arguments: arguments, environment: environment, workingDirectory: folder, descriptors: descriptors,
-            rights: .inherited)
-        let process = try plan.start()
-        pid = process.pid
-        descriptor = process.takeDescriptor()
-        output = outputs.takeFirst()
-        error = errors.takeFirst()
-        _ = consume given
-    }
-
-    func readOutput(limit: Int) throws -> [UInt8] {
-        var bytes: [UInt8] = []
-        while let part = try readSome(output.raw), !part.isEmpty {
-            bytes += part
-            guard bytes.count <= limit else {
-                kill()
-                throw CoveyError(.exhausted, "git printed more than \(ByteCount(Int64(limit)))")
-            }
-        }
-        return bytes
-    }
-
-    /// The last bytes of standard error.
-    func readError(limit: Int) throws -> [UInt8] {
-        var bytes: [UInt8] = []
-        while let part = try readSome(error.raw), !part.isEmpty { bytes = (bytes + part).suffix(limit) }
-        return bytes
-    }
-
-    /// Waits until it has ended.
-    func end() throws -> ProcessDescriptor.Ending {
-        while true {
-            var wait = pollfd(fd: descriptor.raw, events: Int16(POLLIN), revents: 0)
-            try check("poll", "git") { poll(&wait, 1, -1) }
-            let ending = try isOver.withLock { isOver in
-                let ending = try descriptor.reap()
-                isOver = ending != nil
-                return ending
-            }
-            if let ending { return ending }
-        }
-    }
-
-    /// Ends it with all that it started.
-    func kill() {
-        isOver.withLock { isOver in
-            // Not reaped yet, so that the number is still its own.
-            if !isOver { _ = Glibc.kill(-pid, SIGKILL) }
-        }
+        return all
     }
 }
