@@ -77,7 +77,8 @@ let contracts: [Target] = [
     module("CoveyGuestProtocol", ["CoveyModel"]),
     module("CoveyGuardProtocol", ["CoveyValues"]),
     module("CoveyStore", ["CoveyModel", crypto]),
-    module("CoveyVMM", ["CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveySupervisor", ["CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyVMM", ["CoveySupervisor", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyImages", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
 ]
@@ -88,7 +89,7 @@ let adapters: [Target] = [
     module(
         "CoveyEtcdStore",
         [
-            "CoveyStore", "CoveyVMM", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf, nioCore,
+            "CoveyStore", "CoveySupervisor", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf, nioCore,
             nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI",
         ]),
     module("CoveyQEMU", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -108,7 +109,7 @@ let adapters: [Target] = [
     module("CoveyCatalogs", ["CoveyImages", "CoveyRegistry", "CoveyModel", "CoveySystem", crypto]),
     module("CoveyHostNetwork", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyGuestChannel", ["CoveyGuestProtocol", "CoveyModel", "CoveySystem"]),
-    module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveyVMM", "CoveyModel", "CoveySystem"]),
+    module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
     module("CoveyNames", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem"]),
 ]

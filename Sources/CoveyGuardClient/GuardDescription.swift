@@ -1,6 +1,6 @@
 internal import CoveyGuardProtocol
 internal import CoveyModel
-internal import CoveyVMM
+internal import CoveySupervisor
 
 /// What a guard says of itself.
 package struct GuardDescription: Hashable, Sendable {

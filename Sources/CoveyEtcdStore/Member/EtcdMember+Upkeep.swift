@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
-internal import CoveyVMM
+internal import CoveySupervisor
 internal import FoundationEssentials
 internal import Synchronization
 

@@ -1,7 +1,7 @@
 package import CoveyModel
 package import CoveyStore
 package import CoveySystem
-package import CoveyVMM
+package import CoveySupervisor
 internal import FoundationEssentials
 internal import Synchronization
 

@@ -1,0 +1,2 @@
+// Every driver starts its processes through the supervisor.
+@_exported public import CoveySupervisor
