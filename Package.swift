@@ -79,7 +79,7 @@ let contracts: [Target] = [
     module("CoveyStore", ["CoveyModel", crypto]),
     module("CoveySupervisor", ["CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyVMM", ["CoveySupervisor", "CoveyModel", "CoveySystem", "CCovey"]),
-    module("CoveyImages", ["CoveyModel", "CoveySystem"]),
+    module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
 ]
 
@@ -96,21 +96,21 @@ let adapters: [Target] = [
     module("CoveyFirecracker", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyCloudHypervisor", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
     module(
-        "CoveyDisks",
-        ["CoveyImages", "CoveyRootDisks", "CoveyModel", "CoveySystem", "CCovey", "CArchive", subprocess, crypto]),
+        "CoveyArtifacts",
+        ["CoveyStorage", "CoveyRootDisks", "CoveyModel", "CoveySystem", "CCovey", "CArchive", subprocess, crypto]),
     module(
         "CoveyRegistry",
         [
-            "CoveyImages", "CoveyModel", "CoveySystem", "CCovey", "CArchive", asyncHTTPClient, nioCore, nioHTTP1,
+            "CoveyStorage", "CoveyModel", "CoveySystem", "CCovey", "CArchive", asyncHTTPClient, nioCore, nioHTTP1,
             nioSSL, crypto, "CoveyArchive",
         ]),
     // Without packages, so that its conformance suite can also be a static program.
-    module("CoveyRootDisks", ["CoveyImages", "CoveyModel", "CoveySystem", "CCovey"]),
-    module("CoveyCatalogs", ["CoveyImages", "CoveyRegistry", "CoveyModel", "CoveySystem", crypto]),
+    module("CoveyRootDisks", ["CoveyStorage", "CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyCatalogs", ["CoveyStorage", "CoveyRegistry", "CoveyModel", "CoveySystem", crypto]),
     module("CoveyHostNetwork", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyGuestChannel", ["CoveyGuestProtocol", "CoveyModel", "CoveySystem"]),
     module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
-    module("CoveyNames", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyDNS", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem"]),
 ]
 
@@ -118,7 +118,7 @@ let behaviour: [Target] = [
     module(
         "CoveyNode",
         [
-            "CoveyStore", "CoveyVMM", "CoveyImages", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive", "CoveyModel",
+            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive", "CoveyModel",
             "CoveySystem", crypto, logging,
         ]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
@@ -153,9 +153,9 @@ let assembly: [Target] = [
         "CoveyDaemon",
         [
             "CoveyServer", "CoveyNode", "CoveyStore", "CoveySQLiteStore", "CoveyEtcdStore", "CoveyVMM", "CoveyQEMU",
-            "CoveyCloudHypervisor", "CoveyImages", "CoveyDisks", "CoveyRootDisks", "CoveyRegistry", "CoveyCatalogs",
+            "CoveyCloudHypervisor", "CoveyStorage", "CoveyArtifacts", "CoveyRootDisks", "CoveyRegistry", "CoveyCatalogs",
             "CoveyGuestChannel",
-            "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyNames", "CoveyNetwork",
+            "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares",
             "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
@@ -192,10 +192,10 @@ let beside: [Target] = [
     module(
         "CoveyTesting",
         [
-            "CoveyStore", "CoveyVMM", "CoveyImages", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel", "CoveySystem",
+            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel", "CoveySystem",
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
-    module("CoveyDiskConformance", ["CoveyImages", "CoveyModel", "CoveySystem"]),
+    module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
     tests("CoveyModelTests", ["CoveyModel"]),
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
@@ -231,31 +231,31 @@ let beside: [Target] = [
         ], exclude: ["api.txt"]),
     tests("CoveyQEMUTests", ["CoveyQEMU", "CoveyVMM", "CoveyModel", "CoveySystem", "CoveyTesting", "CCovey"]),
     tests(
-        "CoveyDisksTests",
+        "CoveyArtifactsTests",
         [
-            "CoveyDisks", "CoveyRootDisks", "CoveyDiskConformance", "CoveyImages", "CoveyModel", "CoveySystem",
+            "CoveyArtifacts", "CoveyRootDisks", "CoveyDiskConformance", "CoveyStorage", "CoveyModel", "CoveySystem",
             "CoveyTesting", "CArchive",
         ], exclude: ["Corpus"]),
     tests(
         "CoveyRegistryTests",
         [
-            "CoveyRegistry", "CoveyDisks", "CoveyImages", "CoveyModel", "CoveySystem", "CoveyTesting", subprocess,
+            "CoveyRegistry", "CoveyArtifacts", "CoveyStorage", "CoveyModel", "CoveySystem", "CoveyTesting", subprocess,
             crypto,
         ], exclude: ["Corpus"]),
     tests(
         "CoveyCatalogsTests",
-        ["CoveyCatalogs", "CoveyImages", "CoveyModel", "CoveySystem", "CoveyTesting", crypto], exclude: ["Corpus"]),
+        ["CoveyCatalogs", "CoveyStorage", "CoveyModel", "CoveySystem", "CoveyTesting", crypto], exclude: ["Corpus"]),
     tests(
         "CoveyFirecrackerTests",
         ["CoveyFirecracker", "CoveyVMM", "CoveyTesting", "CoveyModel", "CoveySystem"],
         exclude: ["api.txt"]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
-    tests("CoveyNamesTests", ["CoveyNames", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),
+    tests("CoveyDNSTests", ["CoveyDNS", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),
     tests(
         "CoveyNodeTests",
         [
-            "CoveyNode", "CoveyStore", "CoveyVMM", "CoveyImages", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel",
+            "CoveyNode", "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel",
             "CoveySystem", "CoveyTesting", logging,
         ]),
     tests(
@@ -281,7 +281,7 @@ let benchmarks: [Target] = [
     .executableTarget(
         name: "covey-bench",
         dependencies: [
-            "CoveyClient", "CoveyNames", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
+            "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
             "CoveyStore",
             "CoveyTesting", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)
@@ -289,7 +289,7 @@ let benchmarks: [Target] = [
 
 // Programs that tests run. They are no dependencies: a test that depends on a static program is linked statically too.
 let programsOfTests = [
-    "CoveyDisksTests": ["covey-disk-check"],
+    "CoveyArtifactsTests": ["covey-disk-check"],
     "CoveyGuardTests": ["covey-guard"],
     "CoveyMachineTests": ["covey-guard", "covey-guest", "covey-disk-check"],
 ]

@@ -1,6 +1,6 @@
 internal import CoveyHostNetwork
 internal import CoveyModel
-internal import CoveyNames
+internal import CoveyDNS
 internal import CoveyNetwork
 internal import CoveyNode
 internal import CoveyStore

@@ -1,5 +1,5 @@
 internal import CoveyArchive
-package import CoveyImages
+package import CoveyStorage
 package import CoveyModel
 internal import CoveySystem
 internal import FoundationEssentials

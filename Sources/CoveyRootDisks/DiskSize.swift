@@ -1,4 +1,4 @@
-internal import CoveyImages
+internal import CoveyStorage
 internal import CoveyModel
 
 /// The size that a root disk is to have.

@@ -1,4 +1,4 @@
-internal import CoveyImages
+internal import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

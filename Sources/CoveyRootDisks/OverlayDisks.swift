@@ -1,4 +1,4 @@
-package import CoveyImages
+package import CoveyStorage
 package import CoveyModel
 internal import CoveySystem
 internal import Glibc

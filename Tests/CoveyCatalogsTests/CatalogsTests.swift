@@ -1,5 +1,5 @@
 import CoveyCatalogs
-import CoveyImages
+import CoveyStorage
 import CoveyModel
 import CoveySystem
 import Crypto

@@ -1,4 +1,4 @@
-import CoveyImages
+import CoveyStorage
 import CoveyModel
 import CoveySystem
 import Glibc

@@ -1,5 +1,5 @@
 package import CoveyGuestProtocol
-package import CoveyImages
+package import CoveyStorage
 package import CoveyModel
 package import CoveyNetwork
 package import CoveyStore

@@ -1,4 +1,4 @@
-internal import CoveyImages
+internal import CoveyStorage
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem

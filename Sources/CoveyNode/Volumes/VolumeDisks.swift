@@ -1,5 +1,5 @@
 internal import CoveyGuestProtocol
-internal import CoveyImages
+internal import CoveyStorage
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveyVMM
