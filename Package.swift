@@ -48,7 +48,9 @@ let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestPro
 let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
 
 func module(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
-    .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: common + (guestModules.contains(name) ? optimised : []))
+    .target(
+        name: name, dependencies: dependencies, resources: resources,
+        swiftSettings: common + (guestModules.contains(name) ? optimised : []))
 }
 
 func tests(
@@ -89,7 +91,8 @@ let adapters: [Target] = [
     module(
         "CoveyEtcdStore",
         [
-            "CoveyStore", "CoveySupervisor", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf, nioCore,
+            "CoveyStore", "CoveySupervisor", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf,
+            nioCore,
             nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI",
         ]),
     module("CoveyQEMU", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -118,7 +121,8 @@ let behaviour: [Target] = [
     module(
         "CoveyNode",
         [
-            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive", "CoveyModel",
+            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
+            "CoveyModel",
             "CoveySystem", crypto, logging,
         ]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
@@ -153,7 +157,8 @@ let assembly: [Target] = [
         "CoveyDaemon",
         [
             "CoveyServer", "CoveyNode", "CoveyStore", "CoveySQLiteStore", "CoveyEtcdStore", "CoveyVMM", "CoveyQEMU",
-            "CoveyCloudHypervisor", "CoveyStorage", "CoveyArtifacts", "CoveyRootDisks", "CoveyRegistry", "CoveyCatalogs",
+            "CoveyCloudHypervisor", "CoveyStorage", "CoveyArtifacts", "CoveyRootDisks", "CoveyRegistry",
+            "CoveyCatalogs",
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares",

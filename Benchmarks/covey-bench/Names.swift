@@ -1,5 +1,5 @@
-internal import CoveyModel
 internal import CoveyDNS
+internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveySystem
 internal import Glibc

@@ -205,7 +205,8 @@ private struct SettingReader {
     func kernelArguments() throws -> [String] {
         let line = try text(.guestKernelArguments) ?? ""
         guard line.utf8.count <= 512 else {
-            throw CoveyError(.invalid, "guest.kernel-arguments is longer than 512 bytes", remedy: "remove some arguments")
+            throw CoveyError(
+                .invalid, "guest.kernel-arguments is longer than 512 bytes", remedy: "remove some arguments")
         }
         return line.split(whereSeparator: \.isWhitespace).map(String.init)
     }

@@ -1,6 +1,6 @@
+internal import CoveyArtifacts
 internal import CoveyCatalogs
 internal import CoveyCloudHypervisor
-internal import CoveyArtifacts
 internal import CoveyDoctor
 internal import CoveyFirecracker
 internal import CoveyGuardClient

@@ -1,7 +1,7 @@
-internal import CoveyStorage
 package import CoveyModel
 internal import CoveyNode
 package import CoveyServer
+internal import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

@@ -1,10 +1,10 @@
 internal import CoveyGuestProtocol
-package import CoveyStorage
 package import CoveyModel
 package import CoveyNetwork
 package import CoveyNode
 package import CoveyRegistry
 package import CoveyServer
+package import CoveyStorage
 internal import CoveyStore
 package import CoveySystem
 internal import FoundationEssentials

@@ -1,6 +1,6 @@
+internal import CoveyDNS
 internal import CoveyHostNetwork
 internal import CoveyModel
-internal import CoveyDNS
 internal import CoveyNetwork
 internal import CoveyNode
 internal import CoveyStore

@@ -1,7 +1,7 @@
 internal import CoveyGuardProtocol
 package import CoveyModel
-package import CoveySystem
 package import CoveySupervisor
+package import CoveySystem
 internal import Glibc
 
 /// The guard as a ``ProcessSupervisor``, over its socket.

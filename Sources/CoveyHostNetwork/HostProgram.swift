@@ -35,7 +35,7 @@ struct HostProgram: Sendable {
             let output = try ProgramOutput(
                 of: [path] + arguments, input: input, separatingErrors: true, within: .seconds(30), largest: 256 << 20)
             return Output(text: output.bytes, errors: output.errors, isSuccess: output.isSuccess)
-        } catch where error.isErrno(ETIMEDOUT) {
+        } catch  where error.isErrno(ETIMEDOUT) {
             throw CoveyError(.deadline, "\(name) did not finish within 30 s")
         }
     }

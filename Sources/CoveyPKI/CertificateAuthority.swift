@@ -54,7 +54,9 @@ package struct CertificateAuthority: Sendable {
     package func keyPair() throws -> KeyPair { (try Self.pem(bundle), key.pemRepresentation) }
 
     /// Issues a client certificate for loopback and `address`; with `isServer` it is a server certificate too.
-    package func issue(name: String, address: IPAddress?, isServer: Bool, now: Date, lifetime: TimeInterval) throws -> KeyPair {
+    package func issue(name: String, address: IPAddress?, isServer: Bool, now: Date, lifetime: TimeInterval) throws
+        -> KeyPair
+    {
         let leafKey = P256.Signing.PrivateKey()
         let leaf = try Certificate(
             version: .v3, serialNumber: .init(), publicKey: .init(leafKey.publicKey),

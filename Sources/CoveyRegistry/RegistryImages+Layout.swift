@@ -1,6 +1,6 @@
 internal import CoveyArchive
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 internal import FoundationEssentials
 internal import Synchronization

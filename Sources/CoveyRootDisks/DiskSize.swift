@@ -1,5 +1,5 @@
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 
 /// The size that a root disk is to have.
 struct DiskSize {

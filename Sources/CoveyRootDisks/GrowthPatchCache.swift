@@ -1,5 +1,5 @@
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 
 /// Computes each image's ``GrowthPatch`` on first use, and keeps it beside the image's file.

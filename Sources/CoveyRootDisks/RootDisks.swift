@@ -1,5 +1,5 @@
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 
 /// Root disks by the strategy that works best on this node. A disk that is there stays what it is.

@@ -1,6 +1,6 @@
-import CoveyStorage
 import CoveyModel
 import CoveyRootDisks
+import CoveyStorage
 import CoveySystem
 import Testing
 

@@ -1,6 +1,6 @@
 import CoveyDiskConformance
-import CoveyStorage
 import CoveyModel
+import CoveyStorage
 import CoveySystem
 import Glibc
 import Testing

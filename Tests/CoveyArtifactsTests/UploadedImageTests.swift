@@ -1,5 +1,5 @@
-import CoveyStorage
 import CoveyModel
+import CoveyStorage
 import CoveySystem
 import Glibc
 import Testing

@@ -1,6 +1,6 @@
 import CoveyCatalogs
-import CoveyStorage
 import CoveyModel
+import CoveyStorage
 import CoveySystem
 import Crypto
 import FoundationEssentials

@@ -1,5 +1,5 @@
-import CoveyModel
 import CoveyDNS
+import CoveyModel
 import CoveyTesting
 import Testing
 

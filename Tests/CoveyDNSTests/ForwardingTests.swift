@@ -1,5 +1,5 @@
-import CoveyModel
 import CoveyDNS
+import CoveyModel
 import CoveyNetwork
 import CoveySystem
 import Synchronization

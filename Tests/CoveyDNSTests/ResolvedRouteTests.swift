@@ -1,5 +1,5 @@
-import CoveyModel
 import CoveyDNS
+import CoveyModel
 import CoveySystem
 import Synchronization
 import Testing

@@ -84,7 +84,10 @@ struct UnixHTTPTests {
             let client = UnixHTTPClient(socket: "/tmp/cvy-fc-nobody", reactor: reactor)
             _ = try await client.send("GET", "/", body: nil, within: .seconds(10))
         }
-        for (answer, code) in [(nil, ErrorCode.unavailable), ("no HTTP at all\r\n\r\n", .corrupt), ("HTTP/1.1 99\r\n\r\n", .corrupt), ("", .deadline)] {
+        for (answer, code) in [
+            (nil, ErrorCode.unavailable), ("no HTTP at all\r\n\r\n", .corrupt), ("HTTP/1.1 99\r\n\r\n", .corrupt),
+            ("", .deadline),
+        ] {
             try await with(answer) { client in
                 await expectError(code) {
                     _ = try await client.send("GET", "/", body: nil, within: .milliseconds(answer == "" ? 100 : 10000))

@@ -1,5 +1,5 @@
-import CoveySystem
 import CoveyModel
+import CoveySystem
 import Testing
 
 @testable import CoveyGuest
@@ -47,7 +47,8 @@ struct RouteMessageTests {
     func routes() {
         #expect(
             hex(
-                RouteMessage.addDefault(.v4(IPv4Address(bits: 0x0A01_0201)), by: 3, metric: 100).netlink.encoded(sequence: 7))
+                RouteMessage.addDefault(.v4(IPv4Address(bits: 0x0A01_0201)), by: 3, metric: 100).netlink.encoded(
+                    sequence: 7))
                 == "3400000018000505" + "0700000000000000" + "02000000fe030001" + "00000000"
                 + "080005000a010201" + "0800060064000000" + "0800040003000000")
         #expect(

@@ -68,7 +68,8 @@ struct AddressesTests {
         #expect(resting?.message.contains("and 1 are reserved for up to 1m") == true, "\(resting?.message ?? "")")
         let chosen = try await refusal { try await fixture.machine("two", on: ["tiny:ip=10.90.0.2"]) }
         #expect(
-            chosen?.code == .conflict && chosen?.retryable == true && chosen?.message.contains("is reserved for another ") == true)
+            chosen?.code == .conflict && chosen?.retryable == true
+                && chosen?.message.contains("is reserved for another ") == true)
         fixture.time.advance(by: .seconds(60))
         let next = try await fixture.machine("two", on: ["tiny"])
         #expect(next.status.addresses.first == "10.90.0.2")
@@ -87,10 +88,12 @@ struct AddressesTests {
     @Test(
         "an address that no machine may have is invalid, with what would do",
         arguments: [
-            ("ip=10.91.0.5", "is outside block"), ("ip=10.90.0.0", "is the network address"), ("ip=10.90.0.1", "is the gateway"),
+            ("ip=10.91.0.5", "is outside block"), ("ip=10.90.0.0", "is the network address"),
+            ("ip=10.90.0.1", "is the gateway"),
             ("ip=10.90.0.254", "is reserved for the node"), ("ip=10.90.0.255", "broadcast"),
             ("ip6=fd00:2::5", "is outside block"),
-            ("ip6=fd00:1::", "is the network address"), ("ip6=fd00:1::1", "is the gateway"), ("mac=01:00:00:00:00:01", "unicast"),
+            ("ip6=fd00:1::", "is the network address"), ("ip6=fd00:1::1", "is the gateway"),
+            ("mac=01:00:00:00:00:01", "unicast"),
             ("mac=00:00:00:00:00:00", "unicast"),
         ])
     func badChoices(_ choice: String, _ reason: String) async throws {

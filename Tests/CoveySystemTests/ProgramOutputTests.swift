@@ -30,7 +30,8 @@ import Testing
 
     @Test func `input is passed, and standard error can be kept separately`() throws {
         let input = [UInt8](repeating: 7, count: 200_000)
-        let output = try ProgramOutput(of: ["/bin/sh", "-c", "cat; echo two >&2"], input: input, separatingErrors: true)
+        let output = try ProgramOutput(
+            of: ["/bin/sh", "-c", "cat; echo two >&2"], input: input, separatingErrors: true)
         #expect(output.bytes == input && output.errors == "two\n")
     }
 

@@ -1,5 +1,5 @@
-package import CoveyStorage
 internal import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

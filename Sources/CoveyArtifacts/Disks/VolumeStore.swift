@@ -1,6 +1,6 @@
-package import CoveyStorage
 package import CoveyModel
 internal import CoveyRootDisks
+package import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

@@ -1,5 +1,5 @@
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

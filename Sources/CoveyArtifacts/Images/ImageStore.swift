@@ -1,5 +1,5 @@
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 
 /// Images on this host, one folder each with an ext4 file.

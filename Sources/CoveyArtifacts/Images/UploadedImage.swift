@@ -1,5 +1,5 @@
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 

@@ -99,7 +99,9 @@ enum KernelFile {
             try cancellation.check()
             length += bytes.count
             digest.update(bytes)
-            if image.checksum != nil { checksum = crc32_z(checksum, bytes.bindMemory(to: UInt8.self).baseAddress, bytes.count) }
+            if image.checksum != nil {
+                checksum = crc32_z(checksum, bytes.bindMemory(to: UInt8.self).baseAddress, bytes.count)
+            }
             try writeAll(file.raw, bytes, target)
         }
         func damaged(_ cause: (any Error)?) -> CoveyError {

@@ -85,7 +85,8 @@ struct GitProgram: Sendable {
         let bytes: [UInt8] = if case .bytes(let bytes) = input { bytes } else { [] }
         return try await withDeadline(limit, "git \(arguments.first { !$0.hasPrefix("-") } ?? "")") {
             let result = try await Subprocess.run(
-                configuration, input: .array(bytes), output: .bytes(limit: Self.outputLimit), error: .bytes(limit: Self.outputLimit))
+                configuration, input: .array(bytes), output: .bytes(limit: Self.outputLimit),
+                error: .bytes(limit: Self.outputLimit))
             let code: Int32 =
                 switch result.terminationStatus {
                 case .exited(let code): code

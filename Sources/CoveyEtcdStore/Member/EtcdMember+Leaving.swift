@@ -1,6 +1,6 @@
 internal import CoveyModel
-internal import CoveySystem
 internal import CoveySupervisor
+internal import CoveySystem
 internal import Synchronization
 
 /// A member leaves its cluster.

@@ -1,6 +1,6 @@
 internal import CoveyModel
-internal import CoveySystem
 internal import CoveySupervisor
+internal import CoveySystem
 internal import FoundationEssentials
 internal import Synchronization
 

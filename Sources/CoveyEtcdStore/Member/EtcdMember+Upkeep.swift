@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import CoveyStore
-internal import CoveySystem
 internal import CoveySupervisor
+internal import CoveySystem
 internal import FoundationEssentials
 internal import Synchronization
 

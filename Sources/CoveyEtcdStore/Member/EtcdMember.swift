@@ -1,7 +1,7 @@
 package import CoveyModel
 package import CoveyStore
-package import CoveySystem
 package import CoveySupervisor
+package import CoveySystem
 internal import FoundationEssentials
 internal import Synchronization
 

@@ -1,5 +1,5 @@
-internal import CoveyPKI
 internal import CoveyModel
+internal import CoveyPKI
 internal import CoveySystem
 internal import Crypto
 internal import FoundationEssentials
@@ -72,7 +72,8 @@ struct MemberCertificates: Sendable {
         for (name, isMember) in [("member", true), ("client", false)] {
             let exists = fileExists("\(place)/\(name).pem") && fileExists("\(place)/\(name).key")
             if exists, try ca.isValid(try read(name), address: address, until: now + life / 2) { continue }
-            let pair = try ca.issue(name: "covey \(name)", address: address, isServer: isMember, now: now, lifetime: life)
+            let pair = try ca.issue(
+                name: "covey \(name)", address: address, isServer: isMember, now: now, lifetime: life)
             // After a crash between the two writes the files do not match, and are issued again.
             try write("\(name).key", pair.key, isOfMember: isMember)
             try write("\(name).pem", pair.certificate, isOfMember: isMember)

@@ -1,5 +1,5 @@
-internal import CoveySystem
 internal import CoveyModel
+internal import CoveySystem
 
 /// A message to the kernel about links, addresses and routes. Source: rtnetlink(7), `linux/rtnetlink.h`.
 struct RouteMessage: Equatable {
@@ -130,7 +130,8 @@ struct RouteLink: Equatable {
 
     /// Reads what follows a message's head. Nil where it is cut off.
     init?(_ body: ArraySlice<UInt8>) {
-        guard body.count >= 16, let type = body.integer(at: 2, as: UInt16.self), let index = body.integer(at: 4, as: UInt32.self)
+        guard body.count >= 16, let type = body.integer(at: 2, as: UInt16.self),
+            let index = body.integer(at: 4, as: UInt32.self)
         else { return nil }
         self.index = index
         name = ""

@@ -53,7 +53,8 @@ enum StaleConnections {
             for connection in try connections(version) where connection.isStale(addresses) {
                 do throws(SystemError) {
                     let header = request(connection.family, states: .max, connection.identity)
-                    try socket.perform(NetlinkMessage(type: destroy, flags: .acknowledge, header: header), "SOCK_DESTROY")
+                    try socket.perform(
+                        NetlinkMessage(type: destroy, flags: .acknowledge, header: header), "SOCK_DESTROY")
                 } catch {
                     // It has ended meanwhile.
                     if ![ENOENT, ESTALE].contains(error.errno) { throw error }
@@ -80,7 +81,9 @@ enum StaleConnections {
         func all() throws(SystemError) -> [Connection] {
             var socket = try NetlinkSocket(.socketDiagnostics)
             let header = request(UInt8(version), states: open, [UInt8](repeating: 0, count: 48))
-            return try socket.dump(NetlinkMessage(type: byFamily, flags: .dump, header: header), "connections") { Connection($0.body) }
+            return try socket.dump(NetlinkMessage(type: byFamily, flags: .dump, header: header), "connections") {
+                Connection($0.body)
+            }
         }
         do throws(SystemError) { return try all() } catch {
             // The kernel loads both by itself where the machine has a modprobe that finds them.

@@ -1,5 +1,5 @@
-internal import CoveySystem
 internal import CoveyModel
+internal import CoveySystem
 
 /// An address of a link. Source: rtnetlink(7).
 struct HostAddress: Hashable, Sendable {

@@ -1,5 +1,5 @@
-internal import CoveySystem
 internal import CoveyModel
+internal import CoveySystem
 
 /// A link of the host as the kernel describes it. Source: rtnetlink(7), `include/uapi/linux/if_link.h`.
 struct HostLink: Hashable, Sendable {

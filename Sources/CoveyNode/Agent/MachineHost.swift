@@ -1,7 +1,7 @@
 package import CoveyGuestProtocol
-package import CoveyStorage
 package import CoveyModel
 package import CoveyNetwork
+package import CoveyStorage
 package import CoveyStore
 package import CoveySystem
 package import CoveyVMM

@@ -1,5 +1,5 @@
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM

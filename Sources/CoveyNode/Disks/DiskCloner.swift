@@ -1,5 +1,5 @@
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 
 /// Copies the root disk of a stopped VM, which cannot start meanwhile.

@@ -1,5 +1,5 @@
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveyStore
 
 /// The image and kernel of a VM, on this node.

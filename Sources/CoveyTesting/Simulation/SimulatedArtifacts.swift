@@ -1,5 +1,5 @@
-package import CoveyStorage
 package import CoveyModel
+package import CoveyStorage
 internal import CoveySystem
 
 /// Images, kernels and disks of a simulated host: names instead of bytes.

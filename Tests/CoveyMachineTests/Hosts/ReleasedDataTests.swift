@@ -17,7 +17,8 @@ struct ReleasedDataTests {
     func opens(release: String) async throws {
         try await TestNetwork.with { network in
             try removeTree("/tmp/cvy-sample")
-            let host = try await TestHost(configuration: "node:\n  name: sample\n", in: network, store: .given, folder: "/tmp/cvy-sample")
+            let host = try await TestHost(
+                configuration: "node:\n  name: sample\n", in: network, store: .given, folder: "/tmp/cvy-sample")
             do {
                 let unpack = #"cd "$1"; tar --no-overwrite-dir -xf "$2"; mv root/* "$3""#
                 try await runScript(unpack, host.folder, "\(Self.directory)/\(release)/data.tar.xz", host.root)

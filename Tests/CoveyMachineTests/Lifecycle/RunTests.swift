@@ -112,7 +112,9 @@ struct RunTests {
         let host = try await TestHost.current()
         let outcome = try await host.succeed(
             "run", "--rm", "--env", "GREETING=hello you", "--cpus", "2", "--memory", "128M", "--name", "sized",
-            "busybox", "--", "sh", "-c", "echo $GREETING; nproc; hostname; grep -o norandmaps /proc/cmdline; awk '/MemTotal/ { print $2 }' /proc/meminfo")
+            "busybox", "--", "sh", "-c",
+            "echo $GREETING; nproc; hostname; grep -o norandmaps /proc/cmdline; awk '/MemTotal/ { print $2 }' /proc/meminfo"
+        )
         let lines = outcome.lines
         #expect(lines.prefix(4) == ["hello you", "2", "sized", "norandmaps"], "\(outcome)")
         #expect((80_000..<131_073).contains(Int(lines.last ?? "") ?? 0), "\(outcome)")

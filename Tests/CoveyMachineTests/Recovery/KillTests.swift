@@ -64,7 +64,8 @@ struct KillTests {
         #expect(try listFolder("\(host.root)/run/vm").count == names.count, "seed \(seed)")
         let taps = try await network.succeed("ip -o link show type tun").lines
         #expect(taps.count == names.count, "\(taps), seed \(seed)")
-        let pings = try await host.guest("resident-1", wanted.map { "ping -4 -c 1 -W 20 \($0)" }.joined(separator: " && "))
+        let pings = try await host.guest(
+            "resident-1", wanted.map { "ping -4 -c 1 -W 20 \($0)" }.joined(separator: " && "))
         #expect(pings.code == 0, "\(pings), seed \(seed)")
     }
 

@@ -147,7 +147,8 @@ struct ShareTests {
         try check("chmod") { chmod(shared, 0o700) }
         try check("chown") { chown(shared, 0, 0) }
         let late = try await host.run("vm", "start", "late")
-        #expect(late.isClearError && late.error.contains("user \(user) may not read the directory \(shared)"), "\(late)")
+        #expect(
+            late.isClearError && late.error.contains("user \(user) may not read the directory \(shared)"), "\(late)")
         try removeTree(shared)
         let gone = try await host.run("vm", "start", "late")
         #expect(gone.isClearError && gone.error.contains("the directory \(shared) does not exist"), "\(gone)")

@@ -17,7 +17,9 @@ enum RunCache {
         let lock = open("\(path).lock", O_CREAT | O_RDWR | O_CLOEXEC, 0o600)
         guard lock >= 0 else { throw SystemError("open", "\(path).lock") }
         defer { close(lock) }
-        try await eventually("fixture \(name) is unlocked", within: .seconds(600)) { flock(lock, LOCK_EX | LOCK_NB) == 0 }
+        try await eventually("fixture \(name) is unlocked", within: .seconds(600)) {
+            flock(lock, LOCK_EX | LOCK_NB) == 0
+        }
         if !fileExists(path) {
             try removeTree("\(path).new")
             try makeFolder("\(path).new", mode: 0o755)

@@ -47,7 +47,9 @@ struct SoftwareScope: SuiteTrait, TestScoping {
             try await Self.build(["chroot", root, "sh", "-ec", layout])
             let names = ["postgres", "nginx", "redis", "python"]
             try await Self.build(network.enterHost + ["\(Self.scripts)/publish.py", root, registry.host] + names)
-            try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", in: network, kernel: true) { host in
+            try await TestHost.with(
+                configuration: "registry:\n  plain-http: \(registry.host)\n", in: network, kernel: true
+            ) { host in
                 let fixture = Fixture(host: host, network: network, registry: registry.host, root: root)
                 try await Self.$current.withValue(fixture, operation: function)
             }

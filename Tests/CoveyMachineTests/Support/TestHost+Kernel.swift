@@ -16,7 +16,8 @@ extension TestHost {
             cp -al "$1/kernels" "$2/"
             jq --arg id "$3" '.instance = $id' "$1/state/identity.json" >"$2/state/identity.json"
             """
-        try await runScript(script, try await Self.template(), root, "\(InstanceID(random: .random(in: .min ... .max)))")
+        try await runScript(
+            script, try await Self.template(), root, "\(InstanceID(random: .random(in: .min ... .max)))")
         try await start()
     }
 

@@ -10,7 +10,8 @@ struct LongDockerTests {
         try await host.succeed("image", "register", "docker", root, "--init", "none", limit: long)
         try await host.succeed(
             "run", "-d", "--name", "engine", "-m", "1G", "--tmpfs", "/run:exec", "--volume", "docker:/var/lib/docker",
-            "docker", "sh", "-c", "containerd & until [ -S /run/containerd/containerd.sock ]; do sleep 1; done; exec dockerd")
+            "docker", "sh", "-c",
+            "containerd & until [ -S /run/containerd/containerd.sock ]; do sleep 1; done; exec dockerd")
         let script = """
             until [ -S /run/docker.sock ]; do sleep 2; done
             tar -c -C / --one-file-system --exclude='usr/*bin/docker*' --exclude='usr/bin/containerd*' \

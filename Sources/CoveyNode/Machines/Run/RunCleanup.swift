@@ -1,6 +1,6 @@
 internal import CoveyGuestProtocol
-internal import CoveyStorage
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
