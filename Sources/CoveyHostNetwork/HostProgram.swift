@@ -31,11 +31,12 @@ struct HostProgram: Sendable {
         guard let path else {
             throw CoveyError(.unsupported, "\(name) is not installed", remedy: "run: apt-get install \(package)")
         }
-        do {
+        do throws(SystemError) {
             let output = try ProgramOutput(
                 of: [path] + arguments, input: input, separatingErrors: true, within: .seconds(30), largest: 256 << 20)
             return Output(text: output.bytes, errors: output.errors, isSuccess: output.isSuccess)
-        } catch  where error.isErrno(ETIMEDOUT) {
+        } catch {
+            guard error.isErrno(ETIMEDOUT) else { throw error }
             throw CoveyError(.deadline, "\(name) did not finish within 30 s")
         }
     }

@@ -175,3 +175,20 @@ package protocol ProcessSupervisor: Sendable {
     /// What could not be limited on this host, a sentence each.
     func limitations() async throws -> [String]
 }
+
+/// A process, told from another with the same pid.
+package struct ProcessIdentity: Hashable, Codable, Sendable {
+    /// The pid in the host's namespace.
+    package var pid: Int32
+    /// Field 22 of `/proc/PID/stat`: clock ticks from boot to its start.
+    package var startTime: UInt64
+    /// `/proc/sys/kernel/random/boot_id` of the boot it was started in.
+    package var bootID: String
+
+    /// Makes an identity.
+    package init(pid: Int32, startTime: UInt64, bootID: String) {
+        self.pid = pid
+        self.startTime = startTime
+        self.bootID = bootID
+    }
+}

@@ -52,23 +52,6 @@ package struct MachineHandle: Hashable, Codable, Sendable {
     }
 }
 
-/// A process, told from another with the same pid.
-package struct ProcessIdentity: Hashable, Codable, Sendable {
-    /// The pid in the host's namespace.
-    package var pid: Int32
-    /// Field 22 of `/proc/PID/stat`: clock ticks from boot to its start.
-    package var startTime: UInt64
-    /// `/proc/sys/kernel/random/boot_id` of the boot it was started in.
-    package var bootID: String
-
-    /// Makes an identity.
-    package init(pid: Int32, startTime: UInt64, bootID: String) {
-        self.pid = pid
-        self.startTime = startTime
-        self.bootID = bootID
-    }
-}
-
 /// Something that a VMM said, or its end.
 package enum VMMEvent: Hashable, Sendable {
     /// The CPUs run.
