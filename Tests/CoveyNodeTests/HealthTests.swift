@@ -84,6 +84,8 @@ import Testing
             // The rig's back-off is 5 ms, then 10.
             await time.reach(.milliseconds(1005))
             try await rig.wait(id, "second run") { $0?.status.runGeneration == 2 && healthy($0)?.state == .unknown }
+            // The condition is stored before the guest has its probe, and a new probe discards an earlier result.
+            try await rig.eventually("the probe") { rig.host.guestProbe("vm-\(id)-2") != nil }
             rig.host.setHealth("vm-\(id)-2", GuestHealth(isWell: false, reason: "again"))
             await time.reach(.milliseconds(2005))
             let again = try await rig.wait(id, "failed again") {

@@ -96,9 +96,9 @@ import Testing
         Row("reset", [.vmm(.guestReset)], .crashed),
         Row("clean reset", [.guest(.goingDown), .vmm(.guestReset)], .rebooted),
         Row("power-off", [.vmm(.guestPoweredOff)], .poweredOff),
-        Row("power-off reported as a reset", [.guest(.poweringOff), .vmm(.guestReset)], .poweredOff),
-        Row("main process exits", [.note(.mainExited(1)), .guest(.poweringOff)], .programExited),
-        Row("reboot", [.guest(.rebooting), .note(.mainExited(1)), .guest(.poweringOff)], .rebooted),
+        Row("power-off reported as a reset", [.guest(.poweringOff(reason: "")), .vmm(.guestReset)], .poweredOff),
+        Row("main process exits", [.note(.mainExited(1)), .guest(.poweringOff(reason: ""))], .programExited),
+        Row("reboot", [.guest(.rebooting), .note(.mainExited(1)), .guest(.poweringOff(reason: ""))], .rebooted),
         Row("health restart", [.stop(.unhealthy), .guest(.rebooting)], .unhealthy),
         Row("stop during a health restart", [.stop(.unhealthy), .stop()], .stopped),
     ]

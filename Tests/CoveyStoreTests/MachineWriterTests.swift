@@ -50,7 +50,7 @@ private final class RacingStore: Store {
 
     private func perform(_ write: Write, with writer: MachineWriter) async throws {
         switch write {
-        case .status: try await writer.updateStatus { $0.phase = .running }
+        case .status: try await writer.updateStatus { $0.phase = .scheduled }
         case .spec: try await writer.updateSpec { $0.deleting = true }
         case .operation: try await writer.operations.updateStatus(creation) { $0.state = .succeeded }
         case .run: _ = try await writer.runs.begin(id)

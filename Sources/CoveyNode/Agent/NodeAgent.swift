@@ -233,7 +233,7 @@ package final class NodeAgent: Sendable {
         } catch let error as CoveyError where error.code == .notFound {
             _ = early.take(id)
             do {
-                try await repositories.operations.updateStatus(operation.metadata.id) { status in
+                try await services.machines.writer(id).operations.updateStatus(operation.metadata.id) { status in
                     status.state = operation.spec.kind.stateOnceDeleted
                 }
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {

@@ -3,7 +3,7 @@ internal import Synchronization
 /// The two timers that wake a worker.
 final class Alarms: Sendable {
     private struct State {
-        var retry: Task<Void, Never>?
+        var retry: (at: Duration, task: Task<Void, Never>)?
         var scheduled: (at: Duration, task: Task<Void, Never>)?
         var earliest: Duration?
     }
@@ -19,9 +19,11 @@ final class Alarms: Sendable {
 
     /// Wakes the worker after a delay. It replaces the previous call.
     func wake(after delay: Duration) {
+        let instant = clock.uptime() + delay
         state.withLock { state in
-            state.retry?.cancel()
-            state.retry = timer(delay)
+            if state.retry?.at == instant, delay > .zero { return }
+            state.retry?.task.cancel()
+            state.retry = (instant, timer(delay))
         }
     }
 
@@ -42,7 +44,7 @@ final class Alarms: Sendable {
 
     func cancel() {
         state.withLock { state in
-            state.retry?.cancel()
+            state.retry?.task.cancel()
             state.scheduled?.task.cancel()
         }
     }
