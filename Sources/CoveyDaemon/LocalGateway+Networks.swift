@@ -10,6 +10,11 @@ extension LocalGateway {
         return await networks.facts()
     }
 
+    package func waitForNetworking(on node: NodeID, of id: String, generation: Int64) async throws {
+        try await check(node)
+        try await agent.waitForNetworking(of: id, generation: generation)
+    }
+
     package func portHolders(on node: NodeID, _ ports: [PublishedPort]) async throws -> [PortHolder] {
         try await check(node)
         return try await networks.holders(ports)

@@ -53,6 +53,17 @@ package struct ServiceContext: Sendable {
         let gateway = gateway
         return try await withDeadline(settings.nodeTimeout, what) { try await body(gateway) }
     }
+
+    /// Waits until this node's networking reflects a stored change, so that the caller's next step can rely on it.
+    func waitForNetworking<Subject>(_ changed: Metadata<Subject>) async throws {
+        do {
+            try await gateway.waitForNetworking(on: settings.node, of: "\(changed.id)", generation: changed.generation)
+        } catch {
+            throw CoveyError(
+                .failure, "the change to \(changed.name) is stored, but not in effect yet",
+                remedy: "the node keeps trying; see covey doctor", cause: error)
+        }
+    }
 }
 
 /// One page of things in the order of their keys.

@@ -71,17 +71,20 @@ extension Rig {
             let (machine, created) = try await rig.create("web")
             _ = try await rig.wait(created)
             let port = PublishedPort(hostPort: 8080, guestPort: 80)
+            let agent = try #require(rig.current)
             _ = try await rig.repositories.machines.updateSpec(machine.metadata.id) {
                 $0.ports = [port]
                 $0.egress = .closed
             }
-            try await rig.carries("the machine's change") { $0.interfaces.first?.ports == [port] }
+            try await agent.waitForNetworking(of: "\(machine.metadata.id)", generation: machine.metadata.generation + 1)
+            #expect(rig.carried.interfaces.first?.ports == [port])
             #expect(rig.carried.interfaces.first?.egress == .closed)
             var change = NetworkChange()
             change.reachesHost = true
-            _ = try await rig.repositories.networks.update(
+            let network = try await rig.repositories.networks.update(
                 rig.network.metadata.id, requestID: "set", change)
-            try await rig.carries("the network's change") { $0.networks.first?.spec.reachesHost == true }
+            try await agent.waitForNetworking(of: "\(network.metadata.id)", generation: network.metadata.generation)
+            #expect(rig.carried.networks.first?.spec.reachesHost == true)
             #expect(rig.networks.state.withLock(\.made) == 1, "the tap is the one it was")
         }
     }

@@ -245,6 +245,8 @@ final class FakeGateway: NodeGateway {
 
     func networkFacts(on node: NodeID) async throws -> NetworkHostFacts { state.withLock { $0.networks } }
 
+    func waitForNetworking(on node: NodeID, of id: String, generation: Int64) async throws {}
+
     func portHolders(on node: NodeID, _ ports: [PublishedPort]) async throws -> [PortHolder] {
         state.withLock { state in state.holders.filter { ports.contains($0.port) } }
     }

@@ -136,6 +136,11 @@ package final class NodeAgent: Sendable {
         }
     }
 
+    /// Waits until host networking reflects a generation of a VM or network.
+    package func waitForNetworking(of id: String, generation: Int64) async throws {
+        try await networks.waitUntilApplied(id, generation: generation)
+    }
+
     /// What is quarantined on this node.
     package func leaks() async throws -> [Leak] { try await quarantine.leaks() }
 

@@ -26,7 +26,7 @@ actor NetworkController {
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var isolatedMachines: Set<MachineID> = []
     /// Whether it is known which machines have a run: before that nothing may be taken away.
-    private var isSettled = false
+    private var isSettled = false { didSet { generationsChanged.notify() } }
     /// What the host could not carry.
     private var problems: [NetworkProblem] = []
     /// What was said of the node last.
@@ -40,6 +40,9 @@ actor NetworkController {
     private var round: Task<Void, any Error>?
     private var changes: UInt64 = 0
     private var applied: UInt64 = 0
+    /// The latest generation seen of each VM and network, by id.
+    private var generations: [String: Int64] = [:] { didSet { generationsChanged.notify() } }
+    private let generationsChanged = Signal()
 
     /// How long the host may take for one state.
     private static let limit = Duration.seconds(30)
@@ -151,6 +154,19 @@ actor NetworkController {
         }
     }
 
+    /// Waits until the firewall, ports and DNS reflect a generation of a VM or network. One that this node does not have
+    /// needs no wait. Errors: ``ErrorCode/deadline``, and the host's.
+    func waitUntilApplied(_ id: String, generation: Int64) async throws {
+        _ = try await generationsChanged.wait(Self.limit, "applying the network change") {
+            await self.hasSeen(id, generation) ? true : nil
+        }
+        try await settle()
+    }
+
+    private func hasSeen(_ id: String, _ generation: Int64) -> Bool {
+        isSettled && generations[id] ?? generation >= generation
+    }
+
     // MARK: What the store says
 
     /// The node's machines as they were listed: from here on it is known what has to stay.
@@ -162,6 +178,7 @@ actor NetworkController {
                 if machine.mayHaveForeignIdentity { isolatedMachines.insert(machine.metadata.id) }
             }
         }
+        for machine in machines { generations["\(machine.metadata.id)"] = machine.metadata.generation }
         isSettled = true
         changes += 1
         await settleOrSay()
@@ -173,6 +190,7 @@ actor NetworkController {
         let before = (named[id], carried[id])
         await note(machine)
         if carried[id] != nil, let interfaces = named[id] { carried[id] = interfaces }
+        generations["\(id)"] = machine.metadata.generation
         guard before.0 != named[id] || before.1 != carried[id] else { return }
         changes += 1
         await settleOrSay()
@@ -180,6 +198,7 @@ actor NetworkController {
 
     /// A machine is gone.
     func removed(_ id: MachineID) async {
+        generations["\(id)"] = nil
         guard named.removeValue(forKey: id) != nil else { return }
         changes += 1
         await settleOrSay()
@@ -222,8 +241,13 @@ actor NetworkController {
         switch change {
         case .listed(let listing):
             networks = Dictionary(uniqueKeysWithValues: listing.items.map { ($0.metadata.id, $0) })
-        case .updated(let network): networks[network.metadata.id] = network
-        case .removed(let id): networks[id] = nil
+            for network in listing.items { generations["\(network.metadata.id)"] = network.metadata.generation }
+        case .updated(let network):
+            networks[network.metadata.id] = network
+            generations["\(network.metadata.id)"] = network.metadata.generation
+        case .removed(let id):
+            networks[id] = nil
+            generations["\(id)"] = nil
         case .setAside: return
         }
         changes += 1

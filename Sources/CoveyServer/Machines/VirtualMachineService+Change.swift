@@ -48,6 +48,9 @@ extension VirtualMachineService {
             try validation.check(environment: current.spec.environment)
             if let refusal = plan(old, current).refusal { throw refusal }
         }
+        if !request.dryRun, !machine.spec.networks.isEmpty {
+            try await context.waitForNetworking(changed.after.metadata)
+        }
         return mutation(changed.after, plan(changed.before, changed.after))
     }
 

@@ -12,6 +12,7 @@ extension VirtualMachineService {
         let machine = try await context.repositories.machines.rename(
             try Tenant(named: request.tenant), request.name, to: request.newName,
             requestID: context.requestID(request.requestID))
+        try await context.waitForNetworking(machine.metadata)
         var answer = Covey_V1_VirtualMachineMutation()
         answer.virtualMachine = Covey_V1_VirtualMachine(machine)
         return answer

@@ -54,8 +54,10 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
         let networks = context.repositories.networks
         let network = try await networks.named(request.name, try Tenant(named: request.tenant))
-        return Covey_V1_Network(
-            try await networks.update(network.metadata.id, requestID: context.requestID(request.requestID), change))
+        let updated = try await networks.update(
+            network.metadata.id, requestID: context.requestID(request.requestID), change)
+        try await context.waitForNetworking(updated.metadata)
+        return Covey_V1_Network(updated)
     }
 
     package func delete(

@@ -268,6 +268,9 @@ package protocol NodeGateway: Sendable {
         on node: NodeID, registry: String, plainHTTP: Bool, _ credentials: RegistryCredentials
     ) async throws
 
+    /// Waits until the node's firewall, ports and DNS reflect a generation of a VM or network.
+    func waitForNetworking(on node: NodeID, of id: String, generation: Int64) async throws
+
     /// What the node can do for networks.
     func networkFacts(on node: NodeID) async throws -> NetworkHostFacts
 

@@ -43,9 +43,7 @@ struct NetworkTests {
             #expect(try await host.guest("one", "ping -c 1 -W 3 two.vm").code == 0)
 
             try await host.succeed("vm", "rename", "two", "deux")
-            try await eventually("the new name is answered") {
-                try await host.guest("one", "ping -4 -c 1 -W 3 deux.vm").text.contains("from \(address)")
-            }
+            #expect(try await host.guest("one", "ping -4 -c 1 -W 3 deux.vm").text.contains("from \(address)"))
             let former = try await host.guest("one", "nslookup two.vm")
             #expect(former.code != 0 && former.text.contains("NXDOMAIN"), "\(former)")
             try await eventually("the machine goes by it") {
@@ -163,9 +161,8 @@ struct NetworkTests {
                 #expect(!tried.text.contains("open"), "\(place): \(tried)")
             }
             try await host.succeed("network", "set", "blue", "--host-access")
-            try await eventually("the policy is carried") {
-                try await host.guest("one", "nc -w 2 10.201.0.1 8000 < /dev/null && echo open").text.contains("open")
-            }
+            #expect(
+                try await host.guest("one", "nc -w 2 10.201.0.1 8000 < /dev/null && echo open").text.contains("open"))
             // A route of the machine's own to another network's machine, and to the host's loopback.
             let routed = try await host.guest(
                 "one",
@@ -236,9 +233,9 @@ struct NetworkTests {
             }
             #expect(try await host.succeed("events", "--vm", "one", "-o", "json").text.contains("egressDenied"))
             try await host.succeed("vm", "set", "one", "--egress", "open")
-            try await eventually("all is open") { try await get("203.0.113.2").code == 0 }
+            #expect(try await get("203.0.113.2").code == 0)
             try await host.succeed("vm", "set", "one", "--egress", "closed")
-            try await eventually("all is closed") { try await get("203.0.113.2").code != 0 }
+            #expect(try await get("203.0.113.2").code != 0)
         }
     }
 
