@@ -201,7 +201,7 @@ let beside: [Target] = [
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
-    tests("CoveyModelTests", ["CoveyModel"]),
+    tests("CoveyModelTests", ["CoveyModel", "CoveyTesting"]),
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
     tests("CoveySharesTests", ["CoveyShares", "CoveyVMM", "CoveyModel", "CoveySystem"]),

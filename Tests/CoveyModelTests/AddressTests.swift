@@ -1,4 +1,5 @@
 import CoveyModel
+import CoveyTesting
 import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct AddressTests {
@@ -53,10 +54,11 @@ import Testing
 
     @Test("a random IPv6 address is read back from its text")
     func sixRoundTrip() {
+        var random = SeededGenerator(seed: TestSeed.value)
         for _ in 0..<500 {
             // Groups of zeros are what is hard.
-            let mask = UInt64.random(in: .min ... .max) & .random(in: .min ... .max)
-            let address = IPv6Address(high: mask & .random(in: .min ... .max), low: mask &* 0xFFFF_0001)
+            let mask = random.next() & random.next()
+            let address = IPv6Address(high: mask & random.next(), low: mask &* 0xFFFF_0001)
             #expect(IPv6Address(address.description) == address, "\(address)")
             #expect(address.bytes.count == 16)
         }
