@@ -148,8 +148,10 @@ import Testing
                 if options.device != nil, link.withLock({ $0 == nil }) {
                     throw SystemError("setsockopt", "lo", errno: 19)
                 }
+                // Counted once it is bound: a query sent earlier would be lost.
+                let socket = try bindUDP(endpoint, options)
                 opened.withLock { $0.append(options) }
-                return try bindUDP(endpoint, options)
+                return socket
             }, link: { _ in link.withLock { $0 } })
         try await withServer(fixture, settings, opener: opener) { server, reactor in
             // A link that is not there yet is no problem: the network has no machine on this host.
