@@ -10,7 +10,8 @@ struct LifeTests {
         let host = try await TestHost.current()
         let script = "trap '' TERM INT HUP; echo up; while :; do sleep 1; done"
         // Only --timeout can end it within the deadline of the test.
-        try await host.succeed("run", "-d", "--name", "stubborn", "--stop-timeout", "1h", "busybox", "--", "sh", "-c", script)
+        try await host.succeed(
+            "run", "-d", "--name", "stubborn", "--stop-timeout", "1h", "busybox", "--", "sh", "-c", script)
         try await host.ready("stubborn")
         try await eventually("the program is up") { try await host.run("logs", "stubborn").text == "up\n" }
         try await host.succeed("vm", "stop", "--timeout", "3s", "stubborn")
