@@ -56,7 +56,8 @@ package final class ExecChannel: Sendable {
         state.withLock { state in
             state.stream = stream
             state.begun = true
-            state.failure = nil
+            // A recorder is cancelled when its run ends, and must not undo what the cleanup has reported since.
+            if !Task.isCancelled { state.failure = nil }
         }
         progress.notify()
         defer { state.withLock { $0.stream = nil } }
@@ -112,6 +113,9 @@ package final class ExecChannel: Sendable {
     func move(to path: String, isRemovedAtEnd: Bool) async throws {
         try await pool.run { [journal] in try journal.move(to: path, isRemovedAtEnd: isRemovedAtEnd) }
     }
+
+    /// Notes that the guest has started the process, so that the end of its run gives it an exit code.
+    func markBegun() { state.withLock { $0.begun = true } }
 
     /// Whether it was ever attached to.
     package var hasBegun: Bool { state.withLock { $0.begun } }
@@ -215,7 +219,9 @@ package final class ExecChannel: Sendable {
 
     private func waitForFollowers() async throws {
         guard isAhead else { return }
-        for await _ in consumption.subscribe() where !isAhead { return }
+        let changes = consumption.subscribe()
+        guard isAhead else { return }
+        for await _ in changes where !isAhead { return }
         try Task.checkCancellation()
     }
 

@@ -47,6 +47,7 @@ struct MachineAccess: Sendable {
         _ exec: String, _ session: any GuestSession, _ stream: any GuestExecStream, generation: Int64
     ) async throws -> ExecChannel {
         let channel = channels.channel(vm.id, exec)
+        channel.markBegun()
         if let run = vm.run, run.generation == generation {
             run.record(channel, session, stream: stream)
         } else {
