@@ -5,7 +5,11 @@ internal import CoveySystem
 
 /// Maintains the `Healthy` condition. The guest agent runs the probe, and this hook checks that the agent responds.
 final class HealthHook: RunObserver, MessageHook, PreplanHook, ReconcileHook {
-    private struct Heartbeat: WorkerMessage { let responded: Bool }
+    private struct Heartbeat: WorkerMessage {
+        /// Keeps the mailbox from merging heartbeats that a busy worker has not counted yet.
+        let at: Duration
+        let responded: Bool
+    }
 
     private struct State {
         var check: HealthCheck?
@@ -132,7 +136,9 @@ final class HealthHook: RunObserver, MessageHook, PreplanHook, ReconcileHook {
             let responded = await ping(run.session, within: timeout)
             // A VM that was paused in the meantime could not respond.
             let after = run.state
-            if !after.isPaused, after.pausedFor == before.pausedFor { run.post(Heartbeat(responded: responded)) }
+            if !after.isPaused, after.pausedFor == before.pausedFor {
+                run.post(Heartbeat(at: vm.clock.uptime(), responded: responded))
+            }
         }
     }
 
