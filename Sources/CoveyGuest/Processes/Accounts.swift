@@ -42,7 +42,8 @@ struct Accounts {
             user: user, group: record.flatMap { UInt32($0[3]) } ?? 0, groups: [],
             home: record.map { String($0[5]) } ?? "/", name: record.map { String($0[0]) } ?? String(wanted))
         if identity.home.isEmpty { identity.home = "/" }
-        if parts.count == 2 {
+        // `-u $UID:$GID` leaves the group empty in bash, which does not set GID.
+        if parts.count == 2, !parts[1].isEmpty {
             let entry = groups.first { $0[0] == parts[1] }
             guard let group = entry.flatMap({ UInt32($0[2]) }) ?? UInt32(parts[1]), group != .max else { return nil }
             identity.group = group
