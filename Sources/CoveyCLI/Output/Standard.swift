@@ -21,10 +21,15 @@ enum Standard {
 
     private static func write(_ descriptor: Int32, _ text: String) {
         do {
-            try writeAll(descriptor, Array(text.utf8))
+            try writeEverything(descriptor, Array(text.utf8))
         } catch {
             // Nobody reads any more: as the shell has it, the program ends as if by SIGPIPE.
             if error.isErrno(EPIPE) { exit(128 + SIGPIPE) }
+            // Truncated data must not look like success. Output that the caller closed with >&- is not missed.
+            guard descriptor == STDOUT_FILENO, [ENOSPC, EDQUOT, EFBIG, EIO].contains(error.errno) else { return }
+            let failure = CoveyError(writingOutput: error)
+            Standard.error(ErrorText.lines(failure))
+            exit(failure.code.exitCode)
         }
     }
 }

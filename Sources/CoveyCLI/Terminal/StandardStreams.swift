@@ -27,14 +27,23 @@ struct StandardStreams: Sendable {
     func write(_ descriptor: Int32, _ bytes: [UInt8]) async throws {
         do {
             try await pool.run { try writeEverything(descriptor, bytes) }
-        } catch let error as SystemError where error.isErrno(EPIPE) {
-            throw CoveyError.outputClosed
+        } catch let error as SystemError {
+            throw CoveyError(writingOutput: error)
         }
     }
 }
 
+extension CoveyError {
+    /// A failed write to standard output or error. The system's own remedies are about the daemon's files.
+    init(writingOutput error: SystemError) {
+        self =
+            error.isErrno(EPIPE)
+            ? .outputClosed : CoveyError(error.coveyError.code, "cannot write the output: \(error.reason)")
+    }
+}
+
 /// Writes everything, also to a descriptor that another process made non-blocking.
-private func writeEverything(_ descriptor: Int32, _ bytes: [UInt8]) throws(SystemError) {
+func writeEverything(_ descriptor: Int32, _ bytes: [UInt8]) throws(SystemError) {
     var rest = bytes[...]
     while !rest.isEmpty {
         let put = try writeSome(descriptor, rest)

@@ -92,6 +92,14 @@ struct RunTests {
         #expect(outcome.lines == ["habit", "1 2 /bin", "y", "habit", "3"] && outcome.error == "141\n", "\(outcome)")
     }
 
+    @Test("output that does not fit on the disk fails the command")
+    func fullOutput() async throws {
+        let host = try await TestHost.current()
+        let outcome = try await runProgram(
+            "sh", ["-c", "\(host.programs.covey) ps >/dev/full"], environment: ["COVEY_HOST": host.socket])
+        #expect(outcome.code == 7 && outcome.error.hasPrefix("error: cannot write the output"), "\(outcome)")
+    }
+
     @Test("the time line names each stage of the start, and the sum is not more than the whole")
     func timeline() async throws {
         let host = try await TestHost.current()
