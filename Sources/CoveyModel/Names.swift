@@ -6,9 +6,12 @@ package enum Names {
             (1...63).contains(name.utf8.count) && name.first != "-" && name.last != "-"
             && name.utf8.allSatisfy { (97...122).contains($0) || (48...57).contains($0) || $0 == 45 }
         guard !valid else { return }
+        let words = name.lowercased().utf8.split { !(97...122).contains($0) && !(48...57).contains($0) }
+        let similar = words.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "-")
+        let example = (1...63).contains(similar.utf8.count) ? ", such as \(similar)" : ""
         throw CoveyError(
             .invalid, "\(kind) name \"\(name)\" is not a valid DNS label",
-            remedy: "use 1 to 63 characters of a-z, 0-9 and -, with a letter or digit at both ends",
+            remedy: "use 1 to 63 characters of a-z, 0-9 and -, with a letter or digit at both ends\(example)",
             resource: ResourceReference(kind, name))
     }
 

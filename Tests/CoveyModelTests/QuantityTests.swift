@@ -164,6 +164,12 @@ import Testing
         #expect(error?.remedy != nil)
     }
 
+    @Test("a name that only Docker allows gets a similar one", arguments: ["pg_data", "PG.Data", "_pg__data_"])
+    func similar(name: String) {
+        let error = #expect(throws: CoveyError.self) { try Names.checkLabel(name, kind: "volume") }
+        #expect(error?.remedy?.hasSuffix("such as pg-data") == true)
+    }
+
     @Test(
         "image names are written as docker does",
         arguments: ["debian", "debian:bookworm", "r.example.com:5000/team/app:1.2", "a@sha256:00"])
