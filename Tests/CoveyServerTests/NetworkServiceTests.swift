@@ -68,6 +68,9 @@ private func machine(
             #expect((await failure { try await client.deleteNetwork("web") })?.code == .notFound)
             let missing = await failure { try await client.network("web") }
             #expect(missing?.code == .notFound && missing?.remedy?.contains("covey network create web") == true)
+            for name in ["host", "bridge"] {
+                #expect((await failure { try await client.network(name) })?.remedy?.contains("omit --network") == true)
+            }
         }
     }
 

@@ -117,9 +117,13 @@ extension Networks {
         do {
             return try await get(tenant, name)
         } catch let error as CoveyError where error.code == .notFound {
-            throw CoveyError.notFound(
-                "network", name,
-                remedy: "list networks with covey network ls, or create it: covey network create \(name)")
+            let remedy =
+                switch name {
+                case "host": "a VM cannot share the host's network; omit --network, and publish ports with -p"
+                case "bridge": "Docker's bridge network is named default here; omit --network"
+                case _: "list networks with covey network ls, or create it: covey network create \(name)"
+                }
+            throw CoveyError.notFound("network", name, remedy: remedy)
         }
     }
 }
