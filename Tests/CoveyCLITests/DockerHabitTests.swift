@@ -55,10 +55,53 @@ import Testing
             ("run -p 80 x", "run -p 80:80 x"), ("run --cpus 1.5 x", "run --cpus 2 x"),
             ("logs --since 10 a", "logs --since 10s a"), ("inspect -f {{.Id}} a", "inspect -o json a"),
             ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec a --user b id"),
+            ("exec -usr b a id", "exec --user b a id"), ("run -m 1,5G x", "run -m 1.5G x"),
+            ("run -p 53/udp -p80 --cpus 0.5 -l a x", "run -p 53:53/udp -p 80:80 --cpus 1 -l a= x"),
+            ("run -p 127.0.0.1::80 -p localhost:1:2 x", "run -p 127.0.0.1:80:80 -p 127.0.0.1:1:2 x"),
+            ("run -p [::1]::80 -p 0:81 x", "run -p [::1]:80:80 -p 81:81 x"), ("run --net=host x", "run x"),
+            ("run --net bridge x", "run --network default x"), ("kill -9 a", "kill -s 9 a"),
+            ("run --cap-drop ALL --memory-swap -1 --oom-kill-disable -a stdout x", "run x"),
+            ("kill -HUP a", "kill -s HUP a"), ("image prune -af", "image prune -a"),
+            ("run -dp 80 x", "run -dp 80:80 x"),
         ])
     func suggestion(_ typed: String, _ meant: String) {
         #expect(throws: (any Error).self) { try Invocation(words(typed)).parse() }
         #expect(UsageAdvice(words(typed)).suggestion == words(meant))
+    }
+
+    @Test("a value may be attached to its short option in every verb")
+    func attachedValues() throws {
+        #expect((try Invocation(words("logs -fn5 a")).parse() as? LogsCommand)?.tail?.limit == 5)
+        #expect((try Invocation(words("stop -t0 a")).parse() as? VMStopCommand)?.timeout?.duration == .zero)
+        #expect((try Invocation(words("exec -uroot a id")).parse() as? ExecCommand)?.user == "root")
+        #expect((try Invocation(words("ps -ojson")).parse() as? PsCommand)?.global.output == .json)
+    }
+
+    @Test("--tail takes all, and --stop-timeout takes seconds")
+    func values() throws {
+        #expect(try LogsCommand.parse(words("--tail all a")).tail?.limit == nil)
+        #expect(LineCount(argument: "-1") == nil && LineCount(argument: "some") == nil)
+        #expect(
+            try RunCommand.parse(words("--stop-timeout 30 x")).machine.lifecycle.stopTimeout?.duration == .seconds(30))
+    }
+
+    @Test(
+        "--since takes a time",
+        arguments: [
+            "2026-01-02T03:04:00Z", "2026-01-02T03:04:00.000Z", "2026-01-02t04:34+01:30", "2026-01-01 22:04:00-0500",
+            "1767323040",
+        ])
+    func since(_ text: String) {
+        #expect(SinceArgument(argument: text) == .time(Timestamp(milliseconds: 1_767_323_040_000)))
+        #expect(SinceArgument(argument: "2026-01-02") == SinceArgument(argument: "2026-01-02T00:00:00"))
+        #expect(SinceArgument(argument: "2026-01-02") != nil && SinceArgument(argument: text + "x") == nil)
+    }
+
+    @Test("a share with one of Docker's mount options gets the form that works")
+    func shareOption() throws {
+        let share = try #require(SharedFolder("/etc:/e:ro,z"))
+        let error = #expect(throws: CoveyError.self) { try SharePlace(named: share) }
+        #expect(error?.remedy == "write --share /etc:/e:ro")
     }
 
     @Test("an option meant for the guest gets a line that works without an entrypoint")
@@ -74,7 +117,7 @@ import Testing
 
     @Test(
         "what has no equivalent gets advice and no line",
-        arguments: ["build .", "run --gpus all x", "vm prune --filter a"])
+        arguments: ["build .", "run --gpus all x", "vm prune --filter a", "logs -ft a", "ps -l"])
     func advice(_ typed: String) {
         let advice = UsageAdvice(words(typed))
         #expect(advice.suggestion == nil && advice.hints.count == 1 && advice.problem != nil)
@@ -97,6 +140,21 @@ import Testing
         }
         let options = try EnvironmentOptions.parse(words("-e SET -e UNSET -e A=1 -e A=2"))
         #expect(try options.variables(inheriting: ["SET": ""]) == ["SET": "", "A": "2"])
+    }
+
+    @Test("run notices that a restart policy keeps its VM running")
+    func restartNote() {
+        var machine = VirtualMachine(
+            metadata: Metadata(
+                id: MachineID(high: 1, low: 1), name: "a", tenant: "t", createdAt: Timestamp(milliseconds: 0)),
+            spec: MachineSpec(image: "x"), status: MachineStatus())
+        machine.spec.wanted = .running
+        machine.status.phase = .stopped
+        machine.status.observedStart = machine.spec.startRequest
+        machine.status.lastEnd = .programExited
+        #expect(!RunCommand.restarts(machine))
+        machine.spec.restart = .always
+        #expect(RunCommand.restarts(machine))
     }
 
     @Test("prune keeps every stopped VM that is still needed")

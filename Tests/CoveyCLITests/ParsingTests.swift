@@ -242,7 +242,7 @@ import Testing
     func others() throws {
         #expect(try parse(["attach", "web/x"], as: AttachCommand.self).target.exec == "x")
         let logs = try parse(["logs", "-f", "--since", "10m", "--console", "web"], as: LogsCommand.self)
-        #expect(logs.follow && logs.console && logs.since?.duration == .seconds(600))
+        #expect(logs.follow && logs.console && logs.since == .age(.seconds(600)))
         let stop = try parse(["vm", "stop", "--timeout", "5s", "--force", "a", "b"], as: VMStopCommand.self)
         #expect(stop.force && stop.vms == ["a", "b"] && stop.timeout?.duration == .seconds(5))
         #expect(try parse(["vm", "kill", "--signal", "SIGHUP", "web"], as: VMKillCommand.self).signal?.number == 1)

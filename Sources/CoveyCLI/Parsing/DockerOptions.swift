@@ -45,9 +45,38 @@ enum DockerOptions {
         return [isHostPath(text) ? "--share" : "--volume", pair + (isReadOnly ? ":ro" : "")]
     }
 
+    /// An option that both have, with a value that only Docker takes rewritten.
+    static func correcting(_ value: String, of option: String) -> Replacement {
+        // In a group such as -dp, the value is the last letter's.
+        switch option.hasPrefix("--") ? option : "-\(option.suffix(1))" {
+        case "-p" where PublishedPort.list(value) == nil, "--publish" where PublishedPort.list(value) == nil:
+            var parts = value.lowercased().split(separator: ":", omittingEmptySubsequences: false)
+            let guest = parts.removeLast()
+            let host = parts.popLast() ?? ""
+            let isRandom = host.isEmpty || host == "0"
+            let bind = parts == ["localhost"] ? ["127.0.0.1"] : parts
+            let port = (bind + [isRandom ? guest.prefix { $0 != "/" } : host, guest]).joined(separator: ":")
+            return Replacement(words: [option, port], note: isRandom ? "name the host's port; none is chosen" : nil)
+        case "--cpus":
+            guard let count = Double(value), count > 0, count < 1e6 else { break }
+            return Replacement(words: [option, "\(Int(count.rounded(.up)))"])
+        case "-l" where !value.contains("=") && !value.hasSuffix("-"),
+            "--label" where !value.contains("=") && !value.hasSuffix("-"):
+            return Replacement(words: [option, "\(value)="])
+        case "--network" where value == "bridge": return Replacement(words: [option, "default"])
+        case "--network" where value == "host":
+            return Replacement(words: [], note: "a VM cannot share the host's network; publish ports with -p")
+        case _: break
+        }
+        return Replacement(words: [option, value])
+    }
+
     /// The replacement for an option that the verb does not have; nil if Docker has no such option either.
     static func replacement(_ name: String, value: String, verb: String) -> Replacement? {
-        if let new = renamed[name] { return Replacement(words: [new, value]) }
+        if let new = renamed[name] { return correcting(value, of: new) }
+        if verb == "kill", LinuxSignal.number(String(name.dropFirst())) != nil {
+            return Replacement(words: ["-s", String(name.dropFirst())], takesValue: false)
+        }
         switch (name, verb) {
         case ("--health-cmd", _): return Replacement(words: ["--health", "exec:\(value)"])
         case ("--no-healthcheck", _): return Replacement(words: ["--health", "none"], takesValue: false)
@@ -70,6 +99,20 @@ enum DockerOptions {
         case ("--platform", _): return Replacement(words: [], note: "VMs have the host's architecture")
         case ("--pull", _): return Replacement(words: [], note: "a missing image is pulled; covey pull updates one")
         case ("--log-driver", _), ("--log-opt", _): return Replacement(words: [], note: "output is kept for covey logs")
+        case ("--cpu-shares", _), ("-c", "run"), ("-c", "create"), ("--cpuset-cpus", _), ("--cpu-quota", _),
+            ("--cpu-period", _), ("--memory-swap", _), ("--memory-swappiness", _), ("--memory-reservation", _),
+            ("--pids-limit", _), ("--oom-score-adj", _), ("--oom-kill-disable", _):
+            return Replacement(
+                words: [], takesValue: name != "--oom-kill-disable", note: "a VM is limited by --cpus and --memory")
+        case ("--cap-drop", _), ("--security-opt", _), ("--pid", _), ("--ipc", _), ("--uts", _), ("--userns", _),
+            ("--cgroupns", _), ("--cgroup-parent", _):
+            return Replacement(words: [], note: "a VM has its own kernel; drop privileges inside it with --user")
+        case ("--runtime", _): return Replacement(words: [], note: "--driver chooses the VMM")
+        case ("--health-start-interval", _):
+            return Replacement(words: [], note: "checks run at least every 5s during --health-start-period")
+        case ("-a", "run"), ("--attach", "run"):
+            return Replacement(words: [], note: "output is always attached; -i attaches the input")
+        case ("--sig-proxy", _), ("--details", "logs"): return Replacement(words: [], takesValue: false)
         case _: return advice(name, verb: verb).map { Replacement(words: nil, note: $0) }
         }
     }
@@ -94,11 +137,14 @@ enum DockerOptions {
         case ("--storage-opt", _): "set the size of the root disk with --disk SIZE"
         case ("--device", _), ("--gpus", _): "host devices cannot be passed to a VM"
         case ("--read-only", _): "the root disk is always writable; volumes and shares take :ro"
-        case ("--cpu-shares", _), ("--cpuset-cpus", _), ("--cpu-quota", _), ("--memory-swap", _),
-            ("--memory-reservation", _), ("--pids-limit", _):
-            "a VM is limited by --cpus and --memory"
-        case ("--cap-drop", _), ("--security-opt", _), ("--pid", _), ("--ipc", _), ("--uts", _), ("--userns", _):
-            "leave it out: a VM has its own kernel; drop privileges inside it with --user"
+        case ("--group-add", _): "a process has the groups that the image's /etc/group gives its user, or -u USER:GROUP"
+        case ("--cidfile", _): "covey run -d prints the VM's name, and --name sets it"
+        case ("--label-file", _): "give each label with -l KEY=VALUE"
+        case ("--domainname", _): "give the full name with --hostname"
+        case ("--until", _): "only the start can be limited, with --since"
+        case ("-l", "ps"), ("--latest", "ps"), ("-n", "ps"), ("--last", "ps"):
+            "covey ps -a shows when each VM was created"
+        case ("-s", "ps"), ("--size", "ps"): "covey system df shows the disk usage"
         case _: nil
         }
     }

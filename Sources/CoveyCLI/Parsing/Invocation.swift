@@ -39,7 +39,27 @@ struct Invocation {
 
     /// Parses it. Errors: the parser's; ``ErrorCode/invalid`` for a Docker option that means something else here.
     func parse() throws -> any ParsableCommand {
-        try RootCommand.parseAsRoot(path + globals + (takesCommand ? try separatingCommand() : words))
+        if takesCommand { return try RootCommand.parseAsRoot(path + globals + separatingCommand()) }
+        do { return try RootCommand.parseAsRoot(path + globals + words) } catch {
+            // Building the table is slow, so only a line that fails pays for it.
+            let detached = try detachingValues()
+            guard detached != words else { throw error }
+            return try RootCommand.parseAsRoot(path + globals + detached)
+        }
+    }
+
+    /// The words with values split from their short options, as in `-n5`.
+    private func detachingValues() throws -> [String] {
+        let table = try OptionTable(command)
+        var own: [String] = []
+        var rest = words[...]
+        while let word = rest.first, word != "--" {
+            let count = table.valueCount(of: word)
+            let parts = count == nil && word.hasPrefix("-") ? table.detachingValue(word) : nil
+            own += parts ?? Array(rest.prefix((count ?? 0) + 1))
+            rest = rest.dropFirst((count ?? 0) + 1)
+        }
+        return own + rest
     }
 
     /// The words with `--` inserted where the guest's command starts.

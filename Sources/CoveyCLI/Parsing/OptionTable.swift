@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import CoveyModel
 internal import FoundationEssentials
 
 /// The options of a command, taken from the parser's own description so that the two cannot disagree.
@@ -25,9 +26,13 @@ struct OptionTable {
     func detachingValue(_ word: String) -> [String]? {
         let rest = word.dropFirst().drop { takesValue["-\($0)"] == false }
         guard let letter = rest.first, takesValue["-\(letter)"] == true, rest.count > 1 else { return nil }
-        // Letters alone are more likely a long option that lacks a dash, such as -memory.
-        guard takesValue["-\(word.prefix { $0 != "=" })"] == nil, !rest.allSatisfy({ $0.isLowercase || $0 == "-" })
-        else { return nil }
+        guard takesValue["-\(word.prefix { $0 != "=" })"] == nil else { return nil }
+        // Letters alone are more likely a long option that lacks a dash, such as -memory, except in -uroot and -ojson.
+        if rest.allSatisfy({ $0.isLowercase || $0 == "-" }) {
+            let long = takesValue.keys.filter { $0.hasPrefix("--") }.map { String($0.dropFirst(2)) }
+            guard "uo".contains(letter), Spelling.closest(to: String(word.dropFirst()), in: long) == nil
+            else { return nil }
+        }
         return [String(word[...rest.startIndex]), String(rest.dropFirst())]
     }
 }

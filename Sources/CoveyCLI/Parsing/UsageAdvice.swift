@@ -123,11 +123,14 @@ struct UsageAdvice {
             let attached = name == word ? nil : String(word.dropFirst(name.count + 1))
             let value = attached ?? rest.first
             guard let new = replacement(name, value, isAttached: attached != nil, conflicts: conflicts, table) else {
-                guard let parts = table.detachingValue(word) else {
+                if let parts = table.detachingValue(word) {
+                    rest = (parts + rest)[...]
+                } else if let flags = ungrouping(word, table) {
+                    rest = (flags + rest)[...]
+                } else {
                     problem = problem ?? "unknown option '\(name)'"
                     return nil
                 }
-                words += parts
                 continue
             }
             if table.valueCount(of: name) == nil { problem = problem ?? "unknown option '\(name)'" }
@@ -138,6 +141,15 @@ struct UsageAdvice {
             if new.takesValue, attached == nil { rest = rest.dropFirst() }
         }
         return (words + rest, values)
+    }
+
+    /// The options in a group such as `-af`, if each is Covey's or Docker's.
+    private func ungrouping(_ word: String, _ table: OptionTable) -> [String]? {
+        let flags = word.dropFirst().map { "-\($0)" }
+        let areKnown = flags.allSatisfy {
+            table.valueCount(of: $0) != nil || DockerOptions.replacement($0, value: "", verb: path.last ?? "") != nil
+        }
+        return flags.count > 1 && areKnown ? flags : nil
     }
 
     private func replacement(
@@ -163,7 +175,7 @@ struct UsageAdvice {
                 meant = "--\(close)"
             }
         }
-        if let value, table.valueCount(of: meant) != 0 { return .init(words: [meant, value]) }
+        if let value, table.valueCount(of: meant) != 0 { return DockerOptions.correcting(value, of: meant) }
         return .init(words: isAttached && value == "false" ? [] : [meant], takesValue: false)
     }
 
@@ -171,10 +183,9 @@ struct UsageAdvice {
     private static func respellings(_ value: String, of option: String) -> [String] {
         var others = [value.lowercased()]
         if let number = Double(value), (0..<1e9).contains(number) {
-            others.append(["-p", "--publish"].contains(option) ? "\(value):\(value)" : "\(value)s")
-            others.append(option == "--cpus" ? "\(Int(number.rounded(.up)))" : "\(value)G")
+            others += ["\(value)s", "\(value)G"]
         }
-        if ["-l", "--label"].contains(option) { others.append("\(value)=") }
+        if value.contains(",") { others.append(String(value.map { $0 == "," ? "." : $0 })) }
         if value == "container" { others.append("vm") }
         return others.filter { $0 != value }
     }

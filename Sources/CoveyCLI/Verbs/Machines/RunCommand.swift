@@ -112,6 +112,11 @@ struct RunCommand: Verb {
         try global.printed.mutated(now, name: name)
     }
 
+    /// Whether the restart policy has started, or will start, a VM whose command has just exited.
+    static func restarts(_ machine: VirtualMachine) -> Bool {
+        machine.spec.restart != .never && (machine.status.restarts > 0 || machine.willRunAgain)
+    }
+
     /// Shows the program until it ends.
     private func follow(
         _ client: CoveyClient, _ made: VirtualMachine, _ operation: Operation?
@@ -135,7 +140,10 @@ struct RunCommand: Verb {
         }
         switch end {
         case .program(let exit):
-            try await EffectWait(client: client).runEnded(made)
+            if let now = try await EffectWait(client: client).runEnded(made), RunCommand.restarts(now) {
+                let name = made.metadata.name
+                Standard.error("note: vm \(name) keeps restarting in the background; to stop it: covey stop \(name)\n")
+            }
             return exit?.code ?? 0
         case .left: return try await end.code(in: made.metadata.name, exec: ExecRecord.main, client)
         case .gaveUp:

@@ -19,11 +19,11 @@ struct LogsCommand: Verb {
     @Flag(name: .shortAndLong, help: "Follow new output.")
     var follow = false
 
-    @Option(help: "Show only entries newer than this duration, such as 10m.")
-    var since: DurationArgument?
+    @Option(help: SinceArgument.help)
+    var since: SinceArgument?
 
-    @Option(name: [.long, .customShort("n")], help: "Show only this many of the most recent lines.")
-    var tail: Int?
+    @Option(name: [.long, .customShort("n")], help: "Show only this many of the most recent lines, or all.")
+    var tail: LineCount?
 
     @Flag(help: "Show the serial console log.")
     var console = false
@@ -31,23 +31,29 @@ struct LogsCommand: Verb {
     @Argument(help: "The VM, or VM/EXEC for a process started by exec.")
     var target: ExecReference
 
-    func validate() throws {
-        if let tail, tail < 0 { throw ValidationError("--tail must be a number of lines") }
-    }
-
     func perform() async throws -> Int32 {
-        let now = wallClockTime().milliseconds
-        let since = since.map { Timestamp(milliseconds: now - $0.duration.wholeMilliseconds) }
+        let since = since?.start(now: wallClockTime())
         let streams = try StandardStreams()
         return try await global.connect { client in
             try await client.logs(
                 target.machine, exec: target.exec, console: console, follow: follow, since: since,
-                tail: tail
+                tail: tail?.limit
             ) { chunk in
                 let descriptor = chunk.stream == .stderr ? STDERR_FILENO : STDOUT_FILENO
                 try await streams.write(descriptor, chunk.bytes)
             }
             return 0
         }
+    }
+}
+
+/// A number of lines, or `all`.
+struct LineCount: ExpressibleByArgument, Sendable {
+    /// Nil is all.
+    let limit: Int?
+
+    init?(argument: String) {
+        limit = Int(argument)
+        guard limit.map({ $0 >= 0 }) ?? (argument.lowercased() == "all") else { return nil }
     }
 }

@@ -21,8 +21,8 @@ struct EventsCommand: Verb {
     @Flag(name: .shortAndLong, help: "Follow new output.")
     var follow = false
 
-    @Option(help: "Show only entries newer than this duration, such as 10m.")
-    var since: DurationArgument?
+    @Option(help: SinceArgument.help)
+    var since: SinceArgument?
 
     @Option(help: "Show only this VM's events.")
     var vm: String?
@@ -41,10 +41,7 @@ struct EventsCommand: Verb {
     }
 
     func perform() async throws -> Int32 {
-        let now = wallClockTime().milliseconds
-        let filter = EventFilter(
-            machine: vm, since: since.map { Timestamp(milliseconds: now - $0.duration.wholeMilliseconds) },
-            reasons: reason)
+        let filter = EventFilter(machine: vm, since: since?.start(now: wallClockTime()), reasons: reason)
         return try await global.connect { client in
             guard follow else {
                 try global.printed.list(try await client.listEvents(filter), EventsCommand.columns) {

@@ -124,7 +124,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.restart) var restart: RestartPolicy?
         @Option(.ready) var ready: ReadyArgument?
         @Option(.stopSignal) var stopSignal: String?
-        @Option(.stopTimeout) var stopTimeout: DurationArgument?
+        @Option(.stopTimeout) var stopTimeout: GracePeriod?
         @Option(.ttl) var ttl: TimeOrNone?
         @Option(.idleStop) var idleStop: TimeOrNone?
         @Flag(.startAtBoot) var startAtBoot = false
@@ -184,7 +184,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(.labels, short: "l", note: "Use KEY=VALUE, or KEY- to remove one.") var label: [KeyChange] = []
     @Option(.description, note: "An empty value removes it.") var description: String?
     @Option(.restart) var restart: RestartPolicy?
-    @Option(.stopTimeout) var stopTimeout: DurationArgument?
+    @Option(.stopTimeout) var stopTimeout: GracePeriod?
     @Option(help: "Delete the VM this long from now, such as 2h, or none.") var ttl: TimeOrNone?
     @Option(.idleStop) var idleStop: TimeOrNone?
     @Flag(.startAtBoot) var startAtBoot: Bool?

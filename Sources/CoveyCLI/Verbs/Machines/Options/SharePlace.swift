@@ -13,6 +13,13 @@ struct SharePlace {
 
     /// Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid``, ``ErrorCode/denied`` for what is no folder to the caller.
     init(named wanted: SharedFolder) throws {
+        // Docker's `:cached` or `:ro,z` would be read as the guest's path.
+        if !wanted.path.hasPrefix("/"), wanted.hostPath.split(separator: ":").dropFirst().last?.first == "/" {
+            let mode = wanted.path.split(separator: ",").contains("ro") ? ":ro" : ""
+            throw CoveyError(
+                .invalid, "a share takes the option ro or rw, not \(wanted.path)",
+                remedy: "write --share \(wanted.hostPath)\(mode)")
+        }
         var folder = wanted
         if !folder.hostPath.hasPrefix("/") {
             guard let here = getcwd(nil, 0) else {
