@@ -1,7 +1,7 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-let common: [SwiftSetting] = [
+let strict: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
@@ -10,6 +10,11 @@ let common: [SwiftSetting] = [
     .unsafeFlags(["-no-emit-module-separately-wmo"], .when(configuration: .release)),
     .treatWarning("DeprecatedDeclaration", as: .warning),
 ]
+
+// COVEY_COVERAGE instruments our own targets only. The static binaries write no profile: they lack the linker flag.
+let measuresCoverage = Context.environment["COVEY_COVERAGE"] != nil
+let common = strict + (measuresCoverage ? [.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"])] : [])
+let writesProfile: [LinkerSetting] = measuresCoverage ? [.unsafeFlags(["-profile-generate"])] : []
 
 // What nothing reaches is left out, and what is the same is there once: a guest's agent is in every initramfs.
 let staticExecutable: [LinkerSetting] = [
@@ -57,7 +62,8 @@ func tests(
     _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], resources: [Resource] = []
 ) -> Target {
     .testTarget(
-        name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: common)
+        name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: strict,
+        linkerSettings: writesProfile)
 }
 
 // Arrows point down only; scripts/check-direction refuses any other edge.
@@ -181,7 +187,7 @@ let executables: [Target] = [
             "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
-        swiftSettings: common, linkerSettings: exportsNothing),
+        swiftSettings: common, linkerSettings: exportsNothing + writesProfile),
     .executableTarget(
         name: "covey-guard", dependencies: ["CoveyGuard"], swiftSettings: common, linkerSettings: staticExecutable),
     .executableTarget(
