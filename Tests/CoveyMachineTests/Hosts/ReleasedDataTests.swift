@@ -59,7 +59,8 @@ struct ReleasedDataTests {
         for file in files {
             let words = file.split { "-.".contains($0) }.map(String.init)
             let now = try await host.succeed(words[0], "inspect", words[1], "-o", "json")
-            #expect(try lost(json(readFile("\(host.folder)/printed/\(file)")), json(now.bytes), at: file) == [])
+            let changes = try lost(json(readFile("\(host.folder)/printed/\(file)")), json(now.bytes), at: file)
+            #expect(changes == [])
         }
     }
 
@@ -75,6 +76,8 @@ struct ReleasedDataTests {
             zip(items, others).flatMap { lost($0, $1, at: "\(place)[]") }
         // A restore renumbers revisions, and unpacking changes how many blocks a file takes.
         case (.integer, .integer) where ["evision", "llocated"].contains(where: place.hasSuffix): []
+        // The node records the current boot of its host, which is not the one that the sample was taken in.
+        case (.string, .string) where place.hasSuffix(".status.bootID"): []
         case _: old == new ? [] : ["\(place): \(old) became \(String(describing: new))"]
         }
     }
