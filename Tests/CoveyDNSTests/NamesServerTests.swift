@@ -228,8 +228,10 @@ import Testing
                 let answer = try await web.ask("bad.vm", tries: [.seconds(2), .seconds(2), .seconds(4)])
                 #expect(answer.answers.count == 1)
             }
-            // Most of the flood did not even come in.
-            #expect(server.figures.flooded < sent.withLock { $0 } / 2)
+            // How much has been sent by now depends on the scheduler.
+            try await eventually("most of the flood does not even come in") {
+                server.figures.flooded < sent.withLock { $0 } / 2
+            }
             flood.cancel()
             _ = await flood.result
         }
