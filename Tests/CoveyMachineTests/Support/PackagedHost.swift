@@ -35,7 +35,10 @@ struct PackagedHost: Sendable {
         self.outer = outer
         try await outer.importKernel()
         let depends = try await runProgram("dpkg-deb", ["-f", package, "Depends"])
-        let needed = depends.text.split(separator: ",").compactMap { $0.split(whereSeparator: \.isWhitespace).first }
+        // Of alternatives, the last is the one that Debian 12 has.
+        let needed = depends.text.split(separator: ",").compactMap {
+            $0.split(separator: "|").last?.split(whereSeparator: \.isWhitespace).first
+        }
         var words = ["image", "build", "debian", "--name", "host"]
         for package in needed.map(String.init) + ["systemd-resolved", "iproute2", "procps"] {
             words += ["--package", package]
