@@ -77,7 +77,7 @@ final class ChannelSession: GuestSession {
 
     func setHealth(_ probe: Probe?) async throws { _ = try await core.perform(.setHealth(probe)) }
 
-    func hold() async throws { _ = try await core.perform(.hold) }
+    func hold() async throws { _ = try await core.perform(.hold, within: .seconds(30)) }
 
     func goOn(_ news: GuestGoingOn) async throws { _ = try await core.perform(.goOn(news), within: .seconds(30)) }
 

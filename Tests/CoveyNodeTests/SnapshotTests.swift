@@ -116,6 +116,18 @@ import Testing
         }
     }
 
+    @Test("a snapshot of a guest that does not answer fails, and the next one works when it answers again")
+    func silentGuest() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let id = try await running(rig)
+            for call in ["hold", "goOn"] { rig.host.fail(call, with: CoveyError(.deadline, "no answer")) }
+            #expect(try await rig.wait(take(rig, id, "first")).status.state == .failed)
+            for call in ["hold", "goOn"] { rig.host.fail(call, with: nil) }
+            #expect(try await rig.wait(take(rig, id, "second")).status.state == .succeeded)
+        }
+    }
+
     @Test("what was kept while nobody held its programs becomes another machine also under the name that it had")
     func sameName() async throws {
         try await Rig.with { rig in

@@ -60,8 +60,8 @@ struct SaveRollback {
         request.sharesMemory = try await run.sharesMemory()
         do {
             try await session.thaw(request, within: .seconds(10))
-        } catch let error as CoveyError where error.code == .unavailable {
-            // A save may close the channel.
+        } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
+            // A save may close the channel, and a guest that does not answer must not keep the failure from being reported.
             vm.logger.info("the next session will resume the guest's processes", metadata: ["error": "\(error)"])
             await run.link.giveUp(session)
         }
