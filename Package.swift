@@ -35,6 +35,7 @@ let grpcProtobuf = Target.Dependency.product(name: "GRPCProtobuf", package: "grp
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
 let nioSSL = Target.Dependency.product(name: "NIOSSL", package: "swift-nio-ssl")
+let nioCertificateReloading = Target.Dependency.product(name: "NIOCertificateReloading", package: "swift-nio-extras")
 let nioHPACK = Target.Dependency.product(name: "NIOHPACK", package: "swift-nio-http2")
 let nioHTTP2 = Target.Dependency.product(name: "NIOHTTP2", package: "swift-nio-http2")
 let nioCore = Target.Dependency.product(name: "NIOCore", package: "swift-nio")
@@ -85,6 +86,7 @@ let contracts: [Target] = [
     module("CoveyGuestProtocol", ["CoveyModel"]),
     module("CoveyGuardProtocol", ["CoveyValues"]),
     module("CoveyStore", ["CoveyModel", crypto]),
+    module("CoveyScheduler", ["CoveyModel"]),
     module("CoveySupervisor", ["CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyVMM", ["CoveySupervisor", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
@@ -131,6 +133,7 @@ let behaviour: [Target] = [
             "CoveyModel",
             "CoveySystem", crypto, logging,
         ]),
+    module("CoveyControl", ["CoveyScheduler", "CoveyStore", "CoveyModel", logging]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
     module("CoveyGuard", ["CoveyGuardProtocol", "CoveyValues", "CoveySystem", "CCovey"]),
     module("CoveyGuest", ["CoveyGuestProtocol", "CoveyArchive", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -153,8 +156,10 @@ let surfaces: [Target] = [
     module(
         "CoveyServer",
         [
-            "CoveyAPI", "CoveyStore", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf,
-            nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto,
+            "CoveyAPI", "CoveyStore", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore,
+            grpcPosix, grpcProtobuf,
+            nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
+            x509, protobuf,
         ]),
 ]
 
@@ -167,7 +172,7 @@ let assembly: [Target] = [
             "CoveyCatalogs",
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
-            "CoveyShares",
+            "CoveyShares", "CoveyControl", "CoveyPKI",
             "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ])
@@ -260,6 +265,8 @@ let beside: [Target] = [
         "CoveyFirecrackerTests",
         ["CoveyFirecracker", "CoveyVMM", "CoveyTesting", "CoveyModel", "CoveySystem"],
         exclude: ["api.txt"]),
+    tests(
+        "CoveyControlTests", ["CoveyControl", "CoveyScheduler", "CoveyStore", "CoveyModel", "CoveyTesting", logging]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
     tests("CoveyDNSTests", ["CoveyDNS", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),
@@ -267,7 +274,7 @@ let beside: [Target] = [
         "CoveyNodeTests",
         [
             "CoveyNode", "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel",
-            "CoveySystem", "CoveyTesting", logging,
+            "CoveyControl", "CoveySystem", "CoveyTesting", logging,
         ]),
     tests(
         "CoveyServerTests",
@@ -340,6 +347,7 @@ let package = Package(
             .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
             .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
             .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+            .package(url: "https://github.com/apple/swift-nio-extras", from: "1.35.2"),
             .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
             .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0"),
             .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),

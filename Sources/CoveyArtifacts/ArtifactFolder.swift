@@ -24,13 +24,16 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
     /// What the artifacts are called: `image`, `kernel`.
     let kind: String
 
-    private var manifestName: String { "manifest.json" }
+    var manifestName: String { "manifest.json" }
 
     /// Where an artifact lies.
     func path(_ id: Identifier<Subject>) -> String { "\(root)/\(id)" }
 
     /// Where it is made.
     func stagingPath(_ id: Identifier<Subject>) -> String { "\(root)/.new-\(id)" }
+
+    /// Where a copy from another node grows. It survives a restart, so that the transfer can continue.
+    func downloadPath(_ id: Identifier<Subject>) -> String { "\(root)/.fetch-\(id)" }
 
     /// Makes an empty staging folder, in place of one that was left behind.
     func stage(_ id: Identifier<Subject>) throws -> String {
@@ -107,8 +110,7 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
         let gone = "\(root)/.gone-\(id)"
         try removeTree(gone)
         if rename(path(id), gone) != 0 && errno != ENOENT { throw SystemError("rename", path(id)) }
-        try removeTree(gone)
-        try removeTree(stagingPath(id))
+        for path in [gone, stagingPath(id), downloadPath(id)] { try removeTree(path) }
     }
 
     /// Removes half-made folders, and finished ones of no id in `keeping`; what is being worked on stays.
@@ -120,6 +122,9 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
             if let id = stagedID(name) {
                 if isBusy(id) { continue }
                 try removeTree("\(root)/\(name)")
+            } else if name.hasPrefix(".fetch-"), let id = Identifier<Subject>(String(name.dropFirst(7))) {
+                if keeping.contains(id) { continue }
+                try removeTree(downloadPath(id))
             } else if let id = Identifier<Subject>(name), !keeping.contains(id), !isBusy(id) {
                 do { if try load(id) == nil { continue } } catch let error as CoveyError {
                     // Set aside, or a newer Covey's: neither is ours to delete.

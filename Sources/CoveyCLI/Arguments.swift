@@ -26,6 +26,7 @@ extension ScratchDisk: ExpressibleByArgument {
 
 extension DriverName: ExpressibleByArgument {}
 extension Accelerator: ExpressibleByArgument {}
+extension PlacementStrategy: ExpressibleByArgument {}
 /// `image`, `agent`, `booted`, or a probe.
 struct ReadyArgument: ExpressibleByArgument, Sendable {
     let check: ReadyCheck

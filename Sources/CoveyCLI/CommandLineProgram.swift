@@ -99,10 +99,11 @@ struct RootCommand: AsyncParsableCommand {
                         NetworkCommand.self, SnapshotCommand.self, PoolCommand.self, WorkspaceCommand.self,
                     ]),
                 CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
+                CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),
                 CommandGroup(
                     name: "System",
                     subcommands: [
-                        NodeCommand.self, OperationCommand.self, SystemCommand.self, ConfigCommand.self,
+                        OperationCommand.self, SystemCommand.self, ConfigCommand.self,
                         DoctorCommand.self, VersionCommand.self, CompletionCommand.self,
                     ] + CommandLineProgram.extra),
             ])

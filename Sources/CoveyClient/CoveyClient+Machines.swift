@@ -19,6 +19,8 @@ package struct Mutation<Subject: Sendable>: Sendable {
     package var subject: Subject
     /// The operation that does it; nil where it is done already.
     package var operation: Operation?
+    /// For a dry run of a VM that the scheduler would place: each node's verdict.
+    package var nodes: [NodeVerdict] = []
 }
 
 extension CoveyClient {
@@ -177,7 +179,8 @@ extension CoveyClient {
             let answer = try await call()
             return Mutation(
                 subject: try VirtualMachine(answer.virtualMachine),
-                operation: answer.hasOperation ? try Operation(answer.operation) : nil)
+                operation: answer.hasOperation ? try Operation(answer.operation) : nil,
+                nodes: answer.nodes.map { NodeVerdict($0) })
         }
     }
 }

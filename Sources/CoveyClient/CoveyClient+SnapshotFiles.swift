@@ -2,6 +2,7 @@ internal import CoveyAPI
 package import CoveyModel
 internal import FoundationEssentials
 internal import GRPCCore
+internal import SwiftProtobuf
 
 extension CoveyClient {
     /// A snapshot as one file, piece by piece.
@@ -15,6 +16,22 @@ extension CoveyClient {
         try await once {
             try await snapshots.export(request, options: streamOptions) { response in
                 for try await part in response.messages { try await output([UInt8](part.data)) }
+            }
+        }
+    }
+
+    /// The snapshot, or its replica, on a node. `progress` gets the number of bytes that have been copied.
+    package func replicateSnapshot(
+        _ name: String, to node: String, progress: @escaping @Sendable (Int64) -> Void
+    ) async throws -> Snapshot {
+        let request = Covey_V1_ReplicateSnapshotRequest.with { ($0.tenant, $0.name, $0.node) = (tenant, name, node) }
+        return try await once {
+            try await snapshots.replicate(request, options: streamOptions) { response in
+                for try await message in response.messages {
+                    if message.hasSnapshot { return try Snapshot(message.snapshot) }
+                    progress(message.bytes)
+                }
+                throw CoveyError(.unavailable, "the copy of snapshot \(name) was interrupted")
             }
         }
     }

@@ -29,6 +29,8 @@ package struct CoveyClient: Sendable {
     let catalogs: Covey_V1_Catalogs.Client<Transport>
     let operations: Covey_V1_Operations.Client<Transport>
     let monitoring: Covey_V1_Monitoring.Client<Transport>
+    let nodes: Covey_V1_Nodes.Client<Transport>
+    let cluster: Covey_V1_Cluster.Client<Transport>
     let system: Covey_V1_System.Client<Transport>
     let shells: Covey_V1_Shells.Client<Transport>
     let streams: Covey_V1_Streams.Client<Transport>
@@ -82,6 +84,8 @@ package struct CoveyClient: Sendable {
         catalogs = .init(wrapping: client)
         operations = .init(wrapping: client)
         monitoring = .init(wrapping: client)
+        nodes = .init(wrapping: client)
+        cluster = .init(wrapping: client)
         system = .init(wrapping: client)
         shells = .init(wrapping: client)
         streams = .init(wrapping: client)

@@ -1,6 +1,7 @@
 internal import CoveyArtifacts
 internal import CoveyCatalogs
 internal import CoveyCloudHypervisor
+internal import CoveyControl
 internal import CoveyDoctor
 internal import CoveyFirecracker
 internal import CoveyGuardClient
@@ -23,7 +24,15 @@ internal import UnixSignals
 
 /// The daemon: puts the parts together and runs them until it is told to stop. Machines go on without it.
 package struct Daemon: Sendable {
-    let settings: DaemonSettings
+    /// Why it has stopped.
+    package enum Ending: Sendable {
+        /// It was told to.
+        case stopped
+        /// Its membership of a cluster has changed, which takes effect at a start.
+        case restart
+    }
+
+    private(set) var settings: DaemonSettings
     private let logger: Logger
     private let log: LogSwitch
     private let configuration: ConfigurationKeeper?
@@ -43,10 +52,9 @@ package struct Daemon: Sendable {
         self.configuration = configuration
     }
 
-    /// Runs until SIGTERM or SIGINT. `onReady` is called once callers can connect.
-    package func run(onReady: @escaping @Sendable () -> Void = {}) async throws {
+    /// Runs until SIGTERM or SIGINT, or until it has to restart. `onReady` is called once callers can connect.
+    package func run(onReady: @escaping @Sendable () -> Void = {}) async throws -> Ending {
         returnFreedMemory()
-        let manager = ServiceNotification(logger: logger)
         let paths = settings.paths
         guard paths.longestSocket.utf8.count <= longestSocketPath else {
             throw CoveyError(
@@ -56,22 +64,44 @@ package struct Daemon: Sendable {
                     + "\(107 - paths.longestSocket.utf8.count + paths.run.utf8.count) bytes"
             )
         }
-        let now = Self.now
-        let ids = IdentifierSource(time: now)
+        let ids = IdentifierSource(time: Self.now)
         let pool = BlockingPool()
-        let host = try HostReader()
         let identity = try await pool.run { try Self.identity(paths, ids) }
         // The lock comes first: it tells a second daemon of this root to go away.
         let lock = try await RootLock(paths.state)
         defer { lock.release() }
+        let membership = try await MembershipTransition(
+            settings: settings, instance: identity.instance, faults: FaultSwitch.points(logger), pool: pool,
+            logger: logger
+        ).finish()
+        var effective = self
+        (effective.settings.store, effective.settings.etcd) = try effectiveStore(
+            settings.store, settings.etcd, state: paths.state)
+        return try await effective.serve(identity, membership, ids: ids, pool: pool, onReady: onReady)
+    }
+
+    private func serve(
+        _ identity: Identity, _ membership: Membership?, ids: IdentifierSource, pool: BlockingPool,
+        onReady: @escaping @Sendable () -> Void
+    ) async throws -> Ending {
+        let (manager, paths, now, host) = (
+            ServiceNotification(logger: logger), settings.paths, Self.now, try HostReader()
+        )
         let reactor = try Reactor()
         defer { reactor.shutdown() }
         let launcher = GuardLauncher(
             program: paths.guardProgram, runFolder: paths.run, instance: identity.instance, reactor: reactor)
-        let member = try await OwnMember.start(
-            settings, instance: identity.instance, guardedBy: launcher, faults: FaultSwitch.points(logger), pool: pool)
+        let workerStore = try membership?.workerStore(ClusterFiles(state: paths.state))
+        let member =
+            workerStore != nil
+            ? nil
+            : try await OwnMember.start(
+                settings, instance: identity.instance, guardedBy: launcher, faults: FaultSwitch.points(logger),
+                pool: pool)
         let opening = { @Sendable [settings, logger] in
-            try await StateStore.open(settings.store, at: member?.address, folder: paths.state, logger: logger) {
+            try await StateStore.open(
+                settings.store, at: workerStore ?? member?.address, folder: paths.state, logger: logger
+            ) {
                 // Whoever starts the host's services is not to wait for other hosts.
                 manager.started("waiting for the store: \($0)")
             }
@@ -79,7 +109,19 @@ package struct Daemon: Sendable {
         let state = if let member { try await member.support(opening) } else { try await opening() }
         let repositories = try await Repositories.open(state.store, ids: ids, now: now)
         let nodeName = settings.nodeName ?? host.name
-        do { try await repositories.nodes.claim(nodeName, for: identity.node) } catch {
+        let cluster = try await pool.run { [settings, logger] in
+            try LocalClusterHost(
+                membership, node: identity.node, settings: settings, nodes: repositories.nodes,
+                faults: FaultSwitch.points(logger), pool: pool)
+        }
+        do {
+            guard try await cluster.enter() else {
+                await member?.close()
+                try await state.close()
+                return .restart
+            }
+            try await repositories.nodes.claim(nodeName, for: identity.node)
+        } catch {
             await member?.close()
             try await state.close()
             throw error
@@ -112,12 +154,15 @@ package struct Daemon: Sendable {
         ).run(settings.diskStrategy)
         let networking = Networking(settings, identity.instance, reactor: reactor, logger: logger)
         let certificates = try await pool.run { try guestCertificates() }
-        let machineHost = MachineHost(
+        let peers = try cluster.identity.map { try PeerPool($0, local: identity.node, nodes: repositories.nodes) }
+        let images = ImageStore(root: paths.images, layers: layers, mirror: settings.imageMirror)
+        let kernels = KernelStore(root: paths.kernels, agent: paths.guestProgram, mirror: settings.imageMirror)
+        let shelf = ArtifactShelf(images: images, kernels: kernels)
+        var machineHost = MachineHost(
             node: identity.node, instance: identity.instance, layout: paths.layout, repositories: repositories,
             drivers: drivers, supervisor: guardClient,
             memories: ProcessMemoryKeeper(guardClient, user: identity.instance.memoryKeeperUser, pool: pool),
-            images: ImageStore(root: paths.images, layers: layers, mirror: settings.imageMirror),
-            kernels: KernelStore(root: paths.kernels, agent: paths.guestProgram, mirror: settings.imageMirror),
+            images: images, kernels: kernels,
             disks: RootDisks(
                 disks.first(where: \.chosen)?.strategy ?? .qcow2, instance: identity.instance,
                 merger: QEMULayerMerger(),
@@ -139,6 +184,8 @@ package struct Daemon: Sendable {
                 try Examination.beforeStart(
                     .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
             })
+        machineHost.settings.address = membership?.address
+        machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
         let agent = NodeAgent(machineHost)
         try await agent.spool.sweep()
         let access = RegistryAccess(folder: paths.credentials, settings: registries)
@@ -151,32 +198,48 @@ package struct Daemon: Sendable {
             ids: ids,
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])
-            }, controls: controls, logger: logger)
+            }, controls: controls, cluster: cluster, peers: peers, logger: logger)
         try await makeDefaultNetwork(networking.host, repositories)
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
-        server.remember(
-            try await register(identity, nodeName, host, repositories, drivers, disks, guardClient, conditions, now))
+        let report = NodeReport(
+            identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: drivers, disks: disks,
+            supervisor: guardClient, network: networking.host, membership: membership, member: member)
+        server.remember(try await repositories.nodes.register(try await report.node(conditions, now: now())))
 
-        // A file is one daemon's: nobody else asks whether it is there.
-        let shared: [ServiceGroupConfiguration.ServiceConfiguration] =
-            settings.store == nil
-            ? []
-            : [
-                .init(
-                    service: PresenceService(nodes: repositories.nodes, node: identity.node, name: nodeName))
-            ]
+        var loops: [@Sendable () async throws -> Void] = []
+        if let member { loops.append { try await member.run(state) } }
+        let isShared = settings.store != nil
+        if isShared {
+            loops.append { try await repositories.nodes.stayPresent(identity.node, as: nodeName, clock: StoreClock()) }
+        }
+        let controllers = Controllers(repositories, node: identity.node, isShared: isShared, now: now, logger: logger)
+        loops += [
+            { try await state.store.run() }, { try await state.store.compactRegularly() },
+            { try await controllers.run() }, { try await agent.run() },
+        ]
+        if let peers {
+            let controller = MembershipController(
+                host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, state: state,
+                member: member,
+                pool: pool, logger: logger)
+            loops += [{ try await controller.run() }, { try await server.servePeers(artifacts: shelf) }]
+        }
+        let ending = Guarded(Ending.stopped)
+        let changes = LoopService {
+            try await cluster.waitForChange()
+            ending.use { $0 = .restart }
+        }
+        let serving = ServerService(server: server) {
+            manager.started("listening on \(paths.socket)")
+            onReady()
+        }
+        // They stop in the reverse order.
         let services = ServiceGroup(
             configuration: .init(
-                services: (member.map { [.init(service: MemberService(member: $0, state: state))] } ?? [])
-                    + shared + reloading(server) + [
-                        .init(service: StoreService(store: state.store)),
-                        .init(service: AgentService(agent: agent)),
-                        .init(
-                            service: ServerService(server: server) {
-                                manager.started("listening on \(paths.socket)")
-                                onReady()
-                            }),
-                    ],
+                services: reloading(server) + loops.map { .init(service: LoopService(loop: $0)) } + [
+                    .init(service: serving),
+                    .init(service: changes, successTerminationBehavior: .gracefullyShutdownGroup),
+                ],
                 gracefulShutdownSignals: [.sigterm, .sigint], logger: logger))
         do {
             try await services.run()
@@ -190,6 +253,7 @@ package struct Daemon: Sendable {
         await member?.close()
         try await state.close()
         try await pool.run { try memory.unmountIfUnused() }
+        return ending.use { $0 }
     }
 
     /// Makes the root's folders and its identity where they are missing, and returns its instance: the guard, where
@@ -291,36 +355,6 @@ package struct Daemon: Sendable {
                 rateLimit: RateLimit(configured: reading.rateLimit))
         }
         return [.init(service: service)]
-    }
-
-    private func register(
-        _ identity: Identity, _ name: String, _ host: HostReader, _ repositories: Repositories,
-        _ drivers: [any VMMDriver], _ disks: [DiskStrategyFacts], _ supervisor: any ProcessSupervisor,
-        _ conditions: [Condition], _ now: @Sendable () -> Timestamp
-    ) async throws -> Node {
-        var found: [DriverFacts] = []
-        for driver in drivers {
-            var facts = await driver.fingerprint()
-            facts.forks = driver is QEMUDriver
-            facts.givesMemoryBack = facts.available
-            found.append(facts)
-        }
-        var status = NodeStatus(
-            instance: identity.instance, architecture: host.architecture, kernelRelease: host.release,
-            cpus: host.cpus, memory: host.memory, version: CoveyVersion.current, drivers: found, disks: disks)
-        status.conditions = conditions
-        status.bootID = host.bootID
-        for limitation in try await supervisor.limitations() {
-            status.conditions.append(
-                Condition(
-                    type: "Limits", state: .no, reason: "ControlGroups", message: limitation, since: now()))
-        }
-        let node = Node(
-            metadata: Metadata(
-                id: identity.node, name: name, tenant: Tenant.standard.description, createdAt: now()),
-            status: status)
-        try await repositories.nodes.register(node)
-        return node
     }
 
     /// Asked for what it finds anew where that may have changed: it costs a process.

@@ -41,4 +41,11 @@ struct HostReader: Sendable {
     private static func text(_ path: String) throws -> String {
         String(try readText(path).prefix { $0 != "\n" })
     }
+
+    /// The size of the file system that holds a path.
+    static func fileSystemSize(at path: String) throws -> ByteCount {
+        var facts = statvfs()
+        try check("statvfs", path) { statvfs(path, &facts) }
+        return ByteCount(Int64(clamping: facts.f_blocks * facts.f_frsize))
+    }
 }

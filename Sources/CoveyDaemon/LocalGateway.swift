@@ -9,7 +9,7 @@ internal import CoveyStore
 package import CoveySystem
 internal import FoundationEssentials
 
-/// Reaches this node's own agent. A cluster puts one in front of it that knows the way to the others.
+/// Reaches this node's own agent.
 package struct LocalGateway: NodeGateway {
     let agent: NodeAgent
     let reactor: Reactor
@@ -31,19 +31,20 @@ package struct LocalGateway: NodeGateway {
         self.registries = registries
     }
 
-    /// Errors: ``ErrorCode/unavailable`` naming the node, where it is another.
+    /// Errors: ``OnOtherNode`` if it is another.
     func check(_ node: NodeID, _ machine: VirtualMachine? = nil) async throws {
         guard node != agent.node.id else { return }
         let (there, here) = (
             try await agent.repositories.nodes.name(of: node),
             try await agent.repositories.nodes.name(of: agent.node.id)
         )
-        throw CoveyError(
+        let refusal = CoveyError(
             .unavailable,
             "\(machine.map { "vm \($0.metadata.name)" } ?? "the resource") is on node \(there), which the "
                 + "daemon of node \(here) cannot reach",
             remedy: "connect to the daemon of node \(there) with covey --host or COVEY_HOST",
             resource: ResourceReference("node", there))
+        throw OnOtherNode(node, refusal: refusal)
     }
 
     package func exec(
@@ -150,14 +151,21 @@ package struct LocalGateway: NodeGateway {
         output: @escaping @Sendable ([OperationStage]) async throws -> Void
     ) async throws {
         try await check(node)
-        let board = agent.progress
-        let changes = board.changes()
-        let target = try await agent.repositories.operations.get(operation).spec.targetID
+        let spec = try await agent.repositories.operations.get(operation).spec
+        var (board, targets) = (agent.progress, [spec.targetID])
+        if let transfers = agent.transfers, spec.kind == .createMachine, let id = MachineID(spec.targetID),
+            let machine = try await ifFound({ try await agent.repositories.machines.get(id).spec })
+        {
+            (board, targets) = (
+                transfers, [machine.imageID?.description, machine.kernelID?.description].compactMap { $0 }
+            )
+        }
         var last: [OperationStage] = []
-        for await _ in changes {
-            let stages = board.stages(of: target)
+        for await _ in board.changes() {
+            let stages = targets.flatMap(board.stages)
             if stages.isEmpty {
-                if !last.isEmpty || !agent.isBuilding(target) { return }
+                // A VM's transfers may begin at any time; its caller stops following when the operation ends.
+                if board === agent.progress, !last.isEmpty || !agent.isBuilding(spec.targetID) { return }
                 continue
             }
             if stages != last { try await output(stages) }
@@ -217,7 +225,10 @@ package struct LocalGateway: NodeGateway {
                         }
                     }
                 } catch {
-                    if hangUp, channel.exitCode == nil { try await channel.signal(1) }
+                    if hangUp, channel.exitCode == nil, !Task.isCancelled || Caller.hasLeft() {
+                        // A cancelled task could not send it.
+                        try await Task { try await channel.signal(1) }.value
+                    }
                     throw error
                 }
                 return true

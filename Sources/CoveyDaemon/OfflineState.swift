@@ -162,6 +162,15 @@ package struct OfflineState: Sendable {
         try makeFolder(folder)
         let lock = try await RootLock(folder)
         defer { lock.release() }
+        guard try ClusterFiles(state: folder).load() == nil else {
+            throw CoveyError(
+                .conflict, "the state of a cluster cannot be moved", remedy: "back it up: covey cluster backup")
+        }
+        return try await moveLocked(from: source, to: target)
+    }
+
+    /// As ``move(from:to:)``, for a caller that holds the root's lock.
+    func moveLocked(from source: String?, to target: String?) async throws -> Moved {
         guard let record = try StoreRecord.load(folder) else {
             throw CoveyError(.notFound, "there is no state in \(folder)", remedy: "specify the daemon's --root")
         }
@@ -185,7 +194,7 @@ package struct OfflineState: Sendable {
                 remedy: "specify that store and its credential files: --store \(record.store)")
         }
         try await awaken(source)
-        try await awaken(target)
+        try await awaken(target, etcd)
         let move = MoveRecord(from: source, to: target, incarnation: Self.newIncarnation())
         try move.save(folder)
         try faults.reach("move.intended")
@@ -272,13 +281,13 @@ package struct OfflineState: Sendable {
     }
 
     /// Starts the root's own member of etcd, where the state is or goes there.
-    private func awaken(_ address: String?) async throws {
+    private func awaken(_ address: String?, _ settings: OwnEtcdSettings = OwnEtcdSettings()) async throws {
         guard address == StoreRecord.own else { return }
         guard let identity = try Identity.find(folder) else {
             throw CoveyError(.notFound, "there is no root in \(folder)", remedy: "specify the daemon's --root")
         }
         try makeFolder(run)
-        try await OwnMember.ensure(folder, run: run, identity.instance)
+        try await OwnMember.ensure(folder, run: run, identity.instance, settings)
         let clock = ContinuousClock()
         let end = clock.now + .seconds(60)
         while true {

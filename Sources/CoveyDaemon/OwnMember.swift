@@ -4,7 +4,6 @@ internal import CoveyModel
 internal import CoveyNode
 internal import CoveySystem
 internal import Glibc
-internal import ServiceLifecycle
 
 /// A root's own member of etcd: started by its guard, kept by its daemon, and outliving both.
 struct OwnMember: Sendable {
@@ -51,10 +50,18 @@ struct OwnMember: Sendable {
     }
 
     /// Sees to it that the member of a root runs whose daemon does not: it is to be filled.
-    static func ensure(_ folder: String, run: String, _ instance: InstanceID) async throws {
+    static func ensure(_ folder: String, run: String, _ instance: InstanceID, _ settings: OwnEtcdSettings) async throws
+    {
         try await withGuard(run, instance) { client in
-            _ = try await EtcdMember(place(folder, instance), supervisor: client, pool: BlockingPool()).start()
+            _ = try await EtcdMember(
+                place(folder, instance), supervisor: client, pool: BlockingPool(), settings: try settings.member
+            ).start()
         }
+    }
+
+    /// Ends the member of a root without a word to its peers.
+    static func kill(run: String, _ instance: InstanceID) async throws {
+        try await withGuard(run, instance) { try await EtcdMember.end($0) }
     }
 
     /// Ends the member of a root, which leaves its cluster where there are others, and stays stored where it is alone.
@@ -120,6 +127,14 @@ struct OwnMember: Sendable {
         try await member.run(state.store) { state.follow($0) }
     }
 
+    /// Stores the other voters.
+    func refreshOthers() async throws { try await member.refreshOthers() }
+
+    /// How far it has come in its cluster.
+    var phase: MemberRecord.Phase { member.phase }
+    /// Where other hosts reach it; nil unless it votes.
+    var votingEndpoint: String? { member.votingEndpoint?.description }
+
     /// Lets it go on by itself.
     func close() async { await guardClient.close() }
 
@@ -131,22 +146,6 @@ struct OwnMember: Sendable {
                 type: "Store" + trouble.about.prefix(1).uppercased() + trouble.about.dropFirst(), state: .no,
                 reason: trouble.error.code.rawValue, message: trouble.error.description + remedy,
                 since: now.advanced(by: .zero - trouble.lasting))
-        }
-    }
-}
-
-/// Keeps the root's own member of etcd. Stopping it leaves the member running.
-struct MemberService: Service {
-    let member: OwnMember
-    let state: StateStore
-
-    func run() async throws {
-        do {
-            try await cancelWhenGracefulShutdown {
-                try await member.run(state)
-            }
-        } catch is CancellationError {
-            // That is how it ends.
         }
     }
 }

@@ -1,52 +1,12 @@
-internal import CoveyModel
-internal import CoveyNode
 internal import CoveyServer
-internal import CoveyStore
 internal import ServiceLifecycle
 
-/// Looks after the store: leases and old history.
-struct StoreService: Service {
-    let store: any Store
+/// Work that runs until it is cancelled, which a graceful shutdown does.
+struct LoopService: Service {
+    let loop: @Sendable () async throws -> Void
 
     func run() async throws {
-        do {
-            try await cancelWhenGracefulShutdown {
-                try await withThrowingDiscardingTaskGroup { group in
-                    group.addTask { try await store.run() }
-                    group.addTask { try await store.compactRegularly() }
-                }
-            }
-        } catch is CancellationError {
-            // That is how it ends.
-        }
-    }
-}
-
-/// Shows the other daemons of a store that this one runs.
-struct PresenceService: Service {
-    let nodes: Nodes
-    let node: NodeID
-    let name: String
-
-    func run() async throws {
-        do {
-            try await cancelWhenGracefulShutdown {
-                try await nodes.stayPresent(node, as: name, clock: StoreClock())
-            }
-        } catch is CancellationError {
-            // That is how it ends.
-        }
-    }
-}
-
-/// The node agent. Stopping it leaves the machines running.
-struct AgentService: Service {
-    let agent: NodeAgent
-
-    func run() async throws {
-        do {
-            try await cancelWhenGracefulShutdown { try await agent.run() }
-        } catch is CancellationError {
+        do { try await cancelWhenGracefulShutdown(loop) } catch is CancellationError {
             // That is how it ends.
         }
     }

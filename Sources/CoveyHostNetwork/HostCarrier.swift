@@ -58,8 +58,10 @@ final class HostCarrier: Sendable {
             }
             var links = try HostLinks(names, beforeStep: beforeStep)
             let hasIPv6 = HostSetting.hasIPv6
+            let present = try links.links()
+            try links.removeTunnels(present, besides: wanted)
             let plan = LinkPlan(
-                wanted, links: try links.links(), addresses: try links.addresses(), names: names, hasIPv6: hasIPv6)
+                wanted, links: present, addresses: try links.addresses(), names: names, hasIPv6: hasIPv6)
             var pass = Pass(problems: plan.problems)
             for link in plan.removals where link.isTap { try links.remove(link) }
             for bridge in plan.bridges {
@@ -76,6 +78,10 @@ final class HostCarrier: Sendable {
                 }
             }
             try protect(wanted, &pass, &state, hasLeft: plan.hasLeft, hasIPv6: hasIPv6)
+            for network in wanted.networks {
+                guard let overlay = wanted.overlay, let bridge = pass.bridges[network.id] else { continue }
+                do { try links.ensureTunnel(network, on: bridge, overlay) } catch { pass.failed(network, error) }
+            }
             var taps: [InterfaceKey: String] = [:]
             for (tap, name) in pass.taps {
                 guard let bridge = pass.bridges[tap.interface.network] else { continue }
@@ -127,10 +133,16 @@ final class HostCarrier: Sendable {
         let networks = wanted.networks.filter { pass.bridges[$0.id] != nil }
         var plan = FirewallPlan(networks, names: names, hasIPv6: hasIPv6)
         for (tap, name) in pass.taps { plan.add(tap.interface, tap: name) }
+        plan.nodes = wanted.overlay.map { Overlay(local: $0.local, peers: $0.peers) }
         plan.ports = hold(&pass, &state, hasIPv6: hasIPv6)
         // A machine that nobody knows is kept from everything.
         if networks.isEmpty && !hasLeft {
-            if !(try firewall.contents()).tables.isEmpty { try firewall.remove() }
+            // An idle node still answers the probes of its peers.
+            if plan.nodes != nil {
+                try firewall.apply(plan)
+            } else if !(try firewall.contents()).tables.isEmpty {
+                try firewall.remove()
+            }
         } else {
             plan.quiet = try settings(&state).quiet
             try firewall.apply(plan)
@@ -151,7 +163,7 @@ final class HostCarrier: Sendable {
     }
 
     private func isOurs(_ link: String) -> Bool {
-        link.hasPrefix(names.bridgePrefix) || link.hasPrefix(names.tapPrefix)
+        [names.bridgePrefix, names.tapPrefix, names.tunnelPrefix].contains(where: link.hasPrefix)
     }
 
     private func settings(_ state: inout State) throws -> HostSettings {
@@ -328,7 +340,9 @@ extension HostCarrier {
     func uninstall() throws {
         try state.withLock { state in
             var links = try HostLinks(names, beforeStep: beforeStep)
-            let all = try links.links().filter { names.isOurs($0) || names.isHalfMade(bridge: $0) }
+            let all = try links.links().filter {
+                names.isOurs($0) || names.isHalfMade(bridge: $0) || names.isTunnel($0)
+            }
             for link in all where link.isTap { try links.remove(link) }
             for link in all where !link.isTap { try links.remove(link) }
             if HostProgram.nft.path != nil {

@@ -6,6 +6,8 @@ package struct NetworkState: Hashable, Sendable {
     package var networks: [HostedNetwork]
     /// Interfaces of machines that run, or are about to.
     package var interfaces: [HostedInterface]
+    /// The tunnels of those networks; nil outside a cluster, and without networks.
+    package var overlay: Overlay?
 
     /// A state; empty carries nothing.
     package init(networks: [HostedNetwork] = [], interfaces: [HostedInterface] = []) {

@@ -58,8 +58,26 @@ package struct CertificateAuthority: Sendable {
         -> KeyPair
     {
         let leafKey = P256.Signing.PrivateKey()
+        let leaf = try sign(
+            leafKey.publicKey, name: name, names: Self.names(address), isServer: isServer, now: now, lifetime: lifetime)
+        return (leaf, leafKey.pemRepresentation)
+    }
+
+    /// Signs a node's public key, given in PEM form, for use as server and client. Errors: ``ErrorCode/invalid``.
+    package func issue(publicKey: String, dnsName: String, now: Date, lifetime: TimeInterval) throws -> String {
+        guard let key = try? P256.Signing.PublicKey(pemRepresentation: publicKey) else {
+            throw CoveyError(.invalid, "the public key is not a P-256 key in PEM form")
+        }
+        return try sign(
+            key, name: "covey node", names: [.dnsName(dnsName)], isServer: true, now: now, lifetime: lifetime)
+    }
+
+    private func sign(
+        _ publicKey: P256.Signing.PublicKey, name: String, names: [GeneralName], isServer: Bool, now: Date,
+        lifetime: TimeInterval
+    ) throws -> String {
         let leaf = try Certificate(
-            version: .v3, serialNumber: .init(), publicKey: .init(leafKey.publicKey),
+            version: .v3, serialNumber: .init(), publicKey: .init(publicKey),
             notValidBefore: now - Self.day, notValidAfter: now + lifetime,
             issuer: certificate.subject, subject: try DistinguishedName { CommonName(name) },
             signatureAlgorithm: .ecdsaWithSHA256,
@@ -67,9 +85,9 @@ package struct CertificateAuthority: Sendable {
                 Critical(BasicConstraints.notCertificateAuthority)
                 Critical(KeyUsage(digitalSignature: true))
                 try ExtendedKeyUsage(isServer ? [.serverAuth, .clientAuth] : [.clientAuth])
-                SubjectAlternativeNames(Self.names(address))
+                SubjectAlternativeNames(names)
             }, issuerPrivateKey: .init(key))
-        return (try Self.pem([leaf]), leafKey.pemRepresentation)
+        return try Self.pem([leaf])
     }
 
     /// Whether this CA issued the pair for `address`, and it has not expired by `date`.

@@ -1,5 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
+package import CoveyStorage
 package import CoveyStore
 internal import CoveySystem
 package import GRPCCore
@@ -8,7 +9,7 @@ package import Logging
 internal import NIOPosix
 internal import Synchronization
 
-/// The API on a Unix socket.
+/// The API on a Unix socket and, in a cluster, on TCP for the other nodes.
 package final class APIServer: Sendable {
     private let context: ServiceContext
     private let authorizer: any Authorizer
@@ -27,14 +28,19 @@ package final class APIServer: Sendable {
     ///   - ids: Makes request ids for callers that give none.
     ///   - storeConditions: What is known of the store and of this process this moment.
     ///   - controls: What may be asked of this process.
+    ///   - cluster: This host's membership.
+    ///   - peers: Where calls for other nodes are forwarded.
     package init(
         settings: ServerSettings, repositories: Repositories, gateway: any NodeGateway, ids: IdentifierSource,
         storeConditions: @escaping @Sendable () -> [Condition] = { [] },
-        controls: DaemonControls = DaemonControls(), authorizer: any Authorizer = SocketAuthorizer(), logger: Logger
+        controls: DaemonControls = DaemonControls(), authorizer: any Authorizer = SocketAuthorizer(),
+        cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, logger: Logger
     ) throws {
-        context = ServiceContext(
+        var context = ServiceContext(
             repositories: repositories, gateway: gateway, settings: settings, ids: ids,
             storeConditions: storeConditions, controls: controls)
+        (context.cluster, context.peers) = (cluster, peers)
+        self.context = context
         let start = ContinuousClock.now
         limiter = CallLimiter(settings.rateLimit) { ContinuousClock.now - start }
         self.authorizer = authorizer
@@ -60,7 +66,7 @@ package final class APIServer: Sendable {
         let socket = try ListeningSocket(path: context.settings.socket, group: context.settings.socketGroup)
         let transport = HTTP2ServerTransport.Posix(
             listeningSocketDescriptor: Int(try socket.duplicate()), transportSecurity: .plaintext,
-            config: transportConfiguration)
+            config: unixConfiguration)
         let server = makeServer(transport, callers: .peerCredentials)
         logger.info("serving", metadata: ["socket": "\(socket.path)"])
         do {
@@ -102,14 +108,48 @@ package final class APIServer: Sendable {
         }
     }
 
+    /// Serves the other nodes until it is cancelled; on a voter also those that want to join.
+    package func servePeers(artifacts: any ArtifactSource) async throws {
+        guard let host = context.cluster, let identity = host.identity else { return }
+        let (tls, repositories) = (try NodeTLS(identity), context.repositories)
+        func transport(_ port: UInt16, verifiesClients: Bool) throws -> HTTP2ServerTransport.Posix {
+            var config = transportConfiguration
+            if !verifiesClients { config.rpc.maxRequestPayloadSize = 64 << 10 }
+            let ip = "\(identity.address.ip)"
+            return HTTP2ServerTransport.Posix(
+                address: ip.contains(":") ? .ipv6(host: ip, port: Int(port)) : .ipv4(host: ip, port: Int(port)),
+                transportSecurity: try tls.server(verifiesClients: verifiesClients), config: config)
+        }
+        let api = makeServer(
+            try transport(identity.address.port, verifiesClients: true),
+            callers: .nodeCertificate { node in try await ifFound { try await repositories.nodes.get(node) } != nil },
+            extra: [PeerService(nodes: repositories.nodes, host: host, artifacts: artifacts)])
+        let enrollment = GRPCServer(
+            transport: try transport(identity.address.joinPort, verifiesClients: false),
+            services: [EnrollmentService(repositories: repositories, host: host, identity: identity, logger: logger)])
+        do {
+            try await withThrowingDiscardingTaskGroup { group in
+                group.addTask { try await api.serve() }
+                if identity.isVoter { group.addTask { try await enrollment.serve() } }
+            }
+        } catch {
+            // The transport wraps a cancellation in an error of its own.
+            try Task.checkCancellation()
+            throw CoveyError(
+                .unavailable, "cannot serve other nodes at \(identity.address): \(error)",
+                remedy: "check that this host still has that address, and that its ports are free")
+        }
+    }
+
     /// Takes no new calls, ends the streams and lets the short calls finish.
     package func beginShutdown() { shutdown.raise() }
 
     private func makeServer<Transport: ServerTransport>(
-        _ transport: Transport, callers: CallerSource
+        _ transport: Transport, callers: CallerSource, extra: [any RegistrableRPCService] = []
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
-            callers: callers, authorizer: authorizer, limiter: limiter, shutdown: shutdown, logger: logger)
+            callers: callers, authorizer: authorizer, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
+            limiter: limiter, shutdown: shutdown, peers: context.peers, logger: logger)
         return GRPCServer(
             transport: transport,
             services: [
@@ -118,10 +158,10 @@ package final class APIServer: Sendable {
                 CatalogService(context), VolumeService(context), NetworkService(context), SnapshotService(context),
                 PoolService(context),
                 OperationService(context),
-                MonitoringService(context), SystemService(context), StreamService(context),
+                MonitoringService(context), NodeService(context), SystemService(context), StreamService(context),
                 EventService(context), HealthService(health),
-                ReflectionService(descriptors),
-            ], interceptors: [chain])
+                ClusterService(context: context), ReflectionService(descriptors),
+            ] + extra, interceptors: [chain])
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {
@@ -133,8 +173,13 @@ package final class APIServer: Sendable {
             config.connection.keepalive = .init(
                 time: .seconds(60), timeout: .seconds(20),
                 clientBehavior: .init(minPingIntervalWithoutCalls: .seconds(10), allowWithoutCalls: true))
-            config.channelDebuggingCallbacks.onAcceptTCPConnection = PeerCredentials.accepted
-            config.channelDebuggingCallbacks.onAcceptHTTP2Stream = PeerCredentials.opened
         }
+    }
+
+    private var unixConfiguration: HTTP2ServerTransport.Posix.Config {
+        var config = transportConfiguration
+        config.channelDebuggingCallbacks.onAcceptTCPConnection = PeerCredentials.accepted
+        config.channelDebuggingCallbacks.onAcceptHTTP2Stream = PeerCredentials.opened
+        return config
     }
 }

@@ -21,6 +21,12 @@ package struct ServiceContext: Sendable {
     package let controls: DaemonControls
     /// The node as it was read last, for when the store does not answer.
     let lastNode = LastNode()
+    /// This host's membership; nil for a server without a daemon.
+    var cluster: (any ClusterHost)?
+    /// The other nodes; nil outside a cluster.
+    var peers: PeerPool?
+    /// The snapshots that are being copied to this node.
+    let replications = Turns<SnapshotID>()
 
     /// Puts the parts together.
     package init(
@@ -52,6 +58,22 @@ package struct ServiceContext: Sendable {
     ) async throws -> T {
         let gateway = gateway
         return try await withDeadline(settings.nodeTimeout, what) { try await body(gateway) }
+    }
+
+    /// All nodes by name, with their heartbeat and reservations.
+    func listNodes() async throws -> [Node] {
+        try await repositories.placements.view(from: settings.node).members.map { member in
+            var node = member.node
+            (node.status.reserved, node.status.machines) = (member.reserved, member.reservations.count)
+            node.status.conditions.set(
+                Condition(
+                    type: "Ready", state: member.isPresent ? .yes : .unknown,
+                    reason: member.isPresent ? "Present" : "Silent",
+                    message: member.isPresent
+                        ? "its daemon is running" : "its daemon has sent no heartbeat for at least \(Nodes.presence) s",
+                    since: node.metadata.createdAt))
+            return node
+        }
     }
 
     /// Waits until this node's networking reflects a stored change, so that the caller's next step can rely on it.

@@ -66,7 +66,20 @@ struct DaemonCommand: AsyncParsableCommand {
             now: Daemon.now, logger: logger)
         let daemon = Daemon(settings, logger: logger, log: log, configuration: keeper)
         if prepare { return print(try await daemon.prepare()) }
-        try await daemon.run()
+        if try await daemon.run() == .restart { try Self.restart() }
+    }
+
+    /// Replaces this process with a new daemon. Its pid stays, so a service manager notices nothing.
+    private static func restart() throws {
+        var none = sigset_t()
+        sigemptyset(&none)
+        // The threads of the concurrency runtime block signals, and a mask survives exec.
+        pthread_sigmask(SIG_SETMASK, &none, nil)
+        for number in [SIGTERM, SIGINT] { signal(number, SIG_DFL) }
+        let path = try linkTarget("/proc/self/exe")
+        // An upgrade may have replaced the file.
+        let binary = fileExists(path) ? path : ProgramFolder.current.path("covey")
+        try check("execv", binary) { execv(binary, CommandLine.unsafeArgv) }
     }
 
     /// What a daemon is told by its configuration. Errors: a group that is not there.

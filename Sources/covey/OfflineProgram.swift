@@ -9,12 +9,13 @@ internal import CoveySystem
 enum OfflineProgram {
     static let actions = OfflineActions(
         restore: { root, file, replaces in
-            let state = OfflineState(folder: root.state, run: root.run, etcd: root.configuration.etcd)
+            let (store, etcd) = try effectiveStore(root.store, root.configuration.etcd, state: root.state)
+            let state = OfflineState(folder: root.state, run: root.run, etcd: etcd)
             let report: OfflineState.Restored
             if let file {
-                report = try await state.restore(file, into: root.store, replaces: replaces)
+                report = try await state.restore(file, into: store, replaces: replaces)
             } else {
-                guard root.store == "etcd" else {
+                guard store == "etcd" else {
                     throw CoveyError(
                         .invalid, "this root directory has no managed etcd member",
                         remedy: "--survivor requires store: etcd")

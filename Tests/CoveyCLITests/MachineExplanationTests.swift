@@ -101,7 +101,7 @@ import Testing
         }
         let pending = MachineExplanation(
             machine(.pending), images: [image], kernels: [kernel], operations: [], events: [])
-        #expect(pending.reason == "the node has not started processing it")
+        #expect(pending.reason == "it is waiting for the scheduler")
     }
 
     @Test("what is under way and the newest events are its own")

@@ -20,7 +20,12 @@ import Testing
         ["image", "tag", "debian", "base"], ["image", "prune", "--all", "--dry-run"], ["system", "df"],
         ["system", "uninstall"], ["system", "backup", "/tmp/b"], ["system", "restore", "/tmp/b"],
         ["system", "move", "--to", "sqlite"], ["system", "log-level", "debug"],
-        ["system", "bundle"],
+        ["system", "bundle"], ["node", "set", "a", "--taint", "gpu"], ["node", "cordon", "a"],
+        ["node", "uncordon", "a"],
+        ["node", "rm", "a"], ["cluster", "init", "--advertise", "10.0.0.1"],
+        ["cluster", "join", "--advertise", "10.0.0.2", "--token", "-"], ["cluster", "leave"], ["cluster", "status"],
+        ["cluster", "backup", "/tmp/b"], ["cluster", "restore", "/tmp/b"], ["cluster", "token", "create"],
+        ["cluster", "token", "ls"], ["cluster", "token", "rm", "1f3a9c20"],
         ["image", "inspect", "debian"], ["image", "rm", "debian"], ["kernel", "ls"],
         ["image", "register", "web", "/tmp/root.ext4"], ["image", "promote", "web", "web:2"], ["image", "catalog"],
         ["kernel", "pull", "acme/6.1"], ["kernel", "catalog"], ["kernel", "import", "debian"],
@@ -91,11 +96,11 @@ import Testing
             Self.verbs.map { words in
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
-                    "workspace", "snapshot", "pool",
+                    "workspace", "snapshot", "pool", "cluster",
                 ]
                 .contains(
                     words[0])
-                    ? words.prefix(2).joined(separator: " ") : words[0]
+                    ? words.prefix(words.starts(with: ["cluster", "token"]) ? 3 : 2).joined(separator: " ") : words[0]
             })
         #expect(found == known)
     }

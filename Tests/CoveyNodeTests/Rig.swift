@@ -69,7 +69,7 @@ final class Rig: Sendable {
     @discardableResult
     func start(
         faults: FaultPoints = FaultPoints(), settings: NodeSettings = NodeSettings(), clock: NodeClock? = nil,
-        drivers: [any VMMDriver]? = nil, memoryLeft: ByteCount? = nil,
+        drivers: [any VMMDriver]? = nil, memoryLeft: ByteCount? = nil, repositories: Repositories? = nil,
         preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in },
         hooks: @escaping @Sendable (MachineContext) -> [any MachineHook] = { _ in [] }
     ) throws -> NodeAgent {
@@ -84,7 +84,7 @@ final class Rig: Sendable {
         settings.backoff = Backoff(first: .milliseconds(5), ceiling: .milliseconds(40))
         let made = NodeAgent(
             MachineHost(
-                node: node, instance: instance, layout: layout, repositories: repositories,
+                node: node, instance: instance, layout: layout, repositories: repositories ?? self.repositories,
                 drivers: drivers ?? [SimulatedDriver(host)], supervisor: host, memories: SimulatedMemories(host),
                 images: artifacts, kernels: artifacts,
                 disks: artifacts, volumes: SimulatedVolumes(host, folder: "\(folder)/volumes"),

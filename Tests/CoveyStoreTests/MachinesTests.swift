@@ -138,9 +138,11 @@ struct MachinesTests {
         try await fixture.repositories.runs.finish(fixture.node, id, generation: run.generation)
         try await fixture.machines.remove(id)
         try await fixture.machines.remove(id)
-        let left = Set(try await fixture.store.keys("")).subtracting(before)
+        let left = Set(try await fixture.store.keys("")).subtracting(before + ["node/\(fixture.node)/reserved"])
         #expect(
-            left.allSatisfy { $0.contains("operation") || $0.hasPrefix("event/") || $0.hasPrefix("request/") },
+            left.allSatisfy {
+                $0.contains("operation") || $0.contains("/op/") || $0.hasPrefix("event/") || $0.hasPrefix("request/")
+            },
             "\(left)")
         #expect(await code { _ = try await fixture.machines.get(id) } == .notFound)
         let next = try await fixture.create("web", request: "next")

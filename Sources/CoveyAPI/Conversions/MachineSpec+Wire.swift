@@ -32,6 +32,7 @@ extension Covey_V1_MachineSpec {
         files = model.files.map { Covey_V1_MachineFile($0.withheld) }
         sshKeys = model.sshKeys
         if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
+        if let placement = model.placement { self.placement = Covey_V1_Placement(placement) }
         removeWhenStopped = model.removeWhenStopped
         ready = model.ready.wire
         if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
@@ -87,6 +88,7 @@ extension MachineSpec {
         files = try message.files.converted { file throws(CoveyError) in try MachineFile(file) }
         sshKeys = message.sshKeys
         if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasPlacement { placement = try Placement(message.placement) }
         stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
         restartRequest = message.restartRequest
         forceStop = message.forceStop
@@ -142,6 +144,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         files = model.files.map { Covey_V1_MachineFile($0) }
         sshKeys = model.sshKeys
         if let runtime = model.runtime { self.runtime = Covey_V1_RuntimeOptions(runtime) }
+        if let placement = model.placement.unlessDefault { self.placement = Covey_V1_Placement(placement) }
         if let change = model.imageHealth { imageHealth = Covey_V1_HealthChange(change) }
         removeWhenStopped = model.removeWhenStopped
         ready = model.ready.wire
@@ -194,6 +197,7 @@ extension MachineRequest {
         }
         sshKeys = message.sshKeys
         if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasPlacement { placement = try Placement(message.placement) }
         if message.hasImageHealth { imageHealth = try HealthChange(message.imageHealth) }
         removeWhenStopped = message.removeWhenStopped
         ready = try ReadyCheck.optional(message.ready, "ready")

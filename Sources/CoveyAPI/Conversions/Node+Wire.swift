@@ -34,6 +34,14 @@ extension Covey_V1_Node {
         }
         status.conditions = model.status.conditions.map { Covey_V1_Condition($0) }
         if let boot = model.status.bootID { status.bootID = boot }
+        if let size = model.status.disk { status.diskBytes = size.bytes }
+        if let value = model.status.hasNetworks { status.hasNetworks_p = value }
+        if let address = model.status.address { status.address = Covey_V1_NodeAddress(address) }
+        if let amount = model.status.reserved { status.reserved = Covey_V1_Resources(amount) }
+        if let count = model.status.machines { status.machines = Int64(count) }
+        status.voter = model.status.voter
+        if let endpoint = model.status.etcd { status.etcd = endpoint }
+        spec = Covey_V1_NodeSpec(model.spec)
     }
 }
 
@@ -74,6 +82,14 @@ extension Node {
                     try Condition(condition)
                 }))
         if message.status.hasBootID { status.bootID = message.status.bootID }
+        if message.status.hasDiskBytes { status.disk = ByteCount(message.status.diskBytes) }
+        if message.status.hasHasNetworks_p { status.hasNetworks = message.status.hasNetworks_p }
+        if message.status.hasAddress { status.address = try NodeAddress(message.status.address) }
+        if message.status.hasReserved { status.reserved = try Resources(message.status.reserved) }
+        if message.status.hasMachines { status.machines = try Int(wire: message.status.machines, "status.machines") }
+        status.voter = message.status.voter
+        if message.status.hasEtcd { status.etcd = message.status.etcd }
+        spec = NodeSpec(message.spec)
     }
 }
 

@@ -39,6 +39,7 @@ extension Covey_V1_Operation {
         status.stages = model.status.stages.map { Covey_V1_OperationStage($0) }
         if let error = model.status.error { status.error = Covey_V1_Error(error) }
         if let instant = model.status.finishedAt { status.finishedAt = Google_Protobuf_Timestamp(instant) }
+        if let text = model.status.obstacle { status.obstacle = text }
     }
 }
 
@@ -55,6 +56,7 @@ extension Operation {
         status.stages = try message.status.stages.converted { stage throws(CoveyError) in try OperationStage(stage) }
         if message.status.hasError { status.error = try CoveyError(message.status.error) }
         if message.status.hasFinishedAt { status.finishedAt = try Timestamp(message.status.finishedAt) }
+        if message.status.hasObstacle { status.obstacle = message.status.obstacle }
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: status)
     }
 }

@@ -218,34 +218,150 @@ package nonisolated struct Covey_V1_NodeFactsRequest: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_Node: @unchecked Sendable {
+package nonisolated struct Covey_V1_Node: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var metadata: Covey_V1_Metadata {
-    get {_storage._metadata ?? Covey_V1_Metadata()}
-    set {_uniqueStorage()._metadata = newValue}
+    get {_metadata ?? Covey_V1_Metadata()}
+    set {_metadata = newValue}
   }
   /// Returns true if `metadata` has been explicitly set.
-  package var hasMetadata: Bool {_storage._metadata != nil}
+  package var hasMetadata: Bool {self._metadata != nil}
   /// Clears the value of `metadata`. Subsequent reads from it will return its default value.
-  package mutating func clearMetadata() {_uniqueStorage()._metadata = nil}
+  package mutating func clearMetadata() {self._metadata = nil}
 
   package var status: Covey_V1_NodeStatus {
-    get {_storage._status ?? Covey_V1_NodeStatus()}
-    set {_uniqueStorage()._status = newValue}
+    get {_status ?? Covey_V1_NodeStatus()}
+    set {_status = newValue}
   }
   /// Returns true if `status` has been explicitly set.
-  package var hasStatus: Bool {_storage._status != nil}
+  package var hasStatus: Bool {self._status != nil}
   /// Clears the value of `status`. Subsequent reads from it will return its default value.
-  package mutating func clearStatus() {_uniqueStorage()._status = nil}
+  package mutating func clearStatus() {self._status = nil}
+
+  package var spec: Covey_V1_NodeSpec {
+    get {_spec ?? Covey_V1_NodeSpec()}
+    set {_spec = newValue}
+  }
+  /// Returns true if `spec` has been explicitly set.
+  package var hasSpec: Bool {self._spec != nil}
+  /// Clears the value of `spec`. Subsequent reads from it will return its default value.
+  package mutating func clearSpec() {self._spec = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _metadata: Covey_V1_Metadata? = nil
+  fileprivate var _status: Covey_V1_NodeStatus? = nil
+  fileprivate var _spec: Covey_V1_NodeSpec? = nil
+}
+
+package nonisolated struct Covey_V1_NodeSpec: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether the scheduler places no new VMs on it.
+  package var cordoned: Bool = false
+
+  /// Keep VMs off it, unless they tolerate every one.
+  package var taints: [String] = []
+
+  /// Unset admits everything.
+  package var overcommit: Covey_V1_Overcommit {
+    get {_overcommit ?? Covey_V1_Overcommit()}
+    set {_overcommit = newValue}
+  }
+  /// Returns true if `overcommit` has been explicitly set.
+  package var hasOvercommit: Bool {self._overcommit != nil}
+  /// Clears the value of `overcommit`. Subsequent reads from it will return its default value.
+  package mutating func clearOvercommit() {self._overcommit = nil}
+
+  /// Whether the cluster has chosen it as a voter.
+  package var voter: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _overcommit: Covey_V1_Overcommit? = nil
+}
+
+/// How many times a node's resources may be reserved. An unset ratio is unlimited.
+package nonisolated struct Covey_V1_Overcommit: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var cpu: Double {
+    get {_cpu ?? 0}
+    set {_cpu = newValue}
+  }
+  /// Returns true if `cpu` has been explicitly set.
+  package var hasCpu: Bool {self._cpu != nil}
+  /// Clears the value of `cpu`. Subsequent reads from it will return its default value.
+  package mutating func clearCpu() {self._cpu = nil}
+
+  package var memory: Double {
+    get {_memory ?? 0}
+    set {_memory = newValue}
+  }
+  /// Returns true if `memory` has been explicitly set.
+  package var hasMemory: Bool {self._memory != nil}
+  /// Clears the value of `memory`. Subsequent reads from it will return its default value.
+  package mutating func clearMemory() {self._memory = nil}
+
+  package var disk: Double {
+    get {_disk ?? 0}
+    set {_disk = newValue}
+  }
+  /// Returns true if `disk` has been explicitly set.
+  package var hasDisk: Bool {self._disk != nil}
+  /// Clears the value of `disk`. Subsequent reads from it will return its default value.
+  package mutating func clearDisk() {self._disk = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _cpu: Double? = nil
+  fileprivate var _memory: Double? = nil
+  fileprivate var _disk: Double? = nil
+}
+
+/// An amount of a node's capacity.
+package nonisolated struct Covey_V1_Resources: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var cpus: Int64 = 0
+
+  package var memoryBytes: Int64 = 0
+
+  package var diskBytes: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// Where the nodes of a cluster reach a node.
+package nonisolated struct Covey_V1_NodeAddress: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var ip: String = String()
+
+  package var port: UInt32 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Covey_V1_DriverFacts: Sendable {
@@ -294,44 +410,137 @@ package nonisolated struct Covey_V1_DriverFacts: Sendable {
   fileprivate var _version: String? = nil
 }
 
-package nonisolated struct Covey_V1_NodeStatus: Sendable {
+package nonisolated struct Covey_V1_NodeStatus: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var instance: String = String()
+  package var instance: String {
+    get {_storage._instance}
+    set {_uniqueStorage()._instance = newValue}
+  }
 
-  package var architecture: Covey_V1_Architecture = .unspecified
+  package var architecture: Covey_V1_Architecture {
+    get {_storage._architecture}
+    set {_uniqueStorage()._architecture = newValue}
+  }
 
-  package var kernelRelease: String = String()
+  package var kernelRelease: String {
+    get {_storage._kernelRelease}
+    set {_uniqueStorage()._kernelRelease = newValue}
+  }
 
-  package var cpus: Int64 = 0
+  package var cpus: Int64 {
+    get {_storage._cpus}
+    set {_uniqueStorage()._cpus = newValue}
+  }
 
-  package var memoryBytes: Int64 = 0
+  package var memoryBytes: Int64 {
+    get {_storage._memoryBytes}
+    set {_uniqueStorage()._memoryBytes = newValue}
+  }
 
-  package var version: String = String()
+  package var version: String {
+    get {_storage._version}
+    set {_uniqueStorage()._version = newValue}
+  }
 
-  package var drivers: [Covey_V1_DriverFacts] = []
+  package var drivers: [Covey_V1_DriverFacts] {
+    get {_storage._drivers}
+    set {_uniqueStorage()._drivers = newValue}
+  }
 
-  package var conditions: [Covey_V1_Condition] = []
+  package var conditions: [Covey_V1_Condition] {
+    get {_storage._conditions}
+    set {_uniqueStorage()._conditions = newValue}
+  }
 
-  package var disks: [Covey_V1_DiskStrategyFacts] = []
+  package var disks: [Covey_V1_DiskStrategyFacts] {
+    get {_storage._disks}
+    set {_uniqueStorage()._disks = newValue}
+  }
 
   /// The host's boot ID when the daemon last started.
   package var bootID: String {
-    get {_bootID ?? String()}
-    set {_bootID = newValue}
+    get {_storage._bootID ?? String()}
+    set {_uniqueStorage()._bootID = newValue}
   }
   /// Returns true if `bootID` has been explicitly set.
-  package var hasBootID: Bool {self._bootID != nil}
+  package var hasBootID: Bool {_storage._bootID != nil}
   /// Clears the value of `bootID`. Subsequent reads from it will return its default value.
-  package mutating func clearBootID() {self._bootID = nil}
+  package mutating func clearBootID() {_uniqueStorage()._bootID = nil}
+
+  /// The size of the file system that holds its VMs' disks.
+  package var diskBytes: Int64 {
+    get {_storage._diskBytes ?? 0}
+    set {_uniqueStorage()._diskBytes = newValue}
+  }
+  /// Returns true if `diskBytes` has been explicitly set.
+  package var hasDiskBytes: Bool {_storage._diskBytes != nil}
+  /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
+  package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
+
+  /// Whether its VMs can have networks.
+  package var hasNetworks_p: Bool {
+    get {_storage._hasNetworks_p ?? false}
+    set {_uniqueStorage()._hasNetworks_p = newValue}
+  }
+  /// Returns true if `hasNetworks_p` has been explicitly set.
+  package var hasHasNetworks_p: Bool {_storage._hasNetworks_p != nil}
+  /// Clears the value of `hasNetworks_p`. Subsequent reads from it will return its default value.
+  package mutating func clearHasNetworks_p() {_uniqueStorage()._hasNetworks_p = nil}
+
+  /// Unset outside a cluster.
+  package var address: Covey_V1_NodeAddress {
+    get {_storage._address ?? Covey_V1_NodeAddress()}
+    set {_uniqueStorage()._address = newValue}
+  }
+  /// Returns true if `address` has been explicitly set.
+  package var hasAddress: Bool {_storage._address != nil}
+  /// Clears the value of `address`. Subsequent reads from it will return its default value.
+  package mutating func clearAddress() {_uniqueStorage()._address = nil}
+
+  /// What its VMs have reserved. Set by `ListNodes`.
+  package var reserved: Covey_V1_Resources {
+    get {_storage._reserved ?? Covey_V1_Resources()}
+    set {_uniqueStorage()._reserved = newValue}
+  }
+  /// Returns true if `reserved` has been explicitly set.
+  package var hasReserved: Bool {_storage._reserved != nil}
+  /// Clears the value of `reserved`. Subsequent reads from it will return its default value.
+  package mutating func clearReserved() {_uniqueStorage()._reserved = nil}
+
+  /// The number of its VMs. Set by `ListNodes`.
+  package var machines: Int64 {
+    get {_storage._machines ?? 0}
+    set {_uniqueStorage()._machines = newValue}
+  }
+  /// Returns true if `machines` has been explicitly set.
+  package var hasMachines: Bool {_storage._machines != nil}
+  /// Clears the value of `machines`. Subsequent reads from it will return its default value.
+  package mutating func clearMachines() {_uniqueStorage()._machines = nil}
+
+  /// Whether it acts as a voter: it has the CA's key, and its etcd member, if any, votes.
+  package var voter: Bool {
+    get {_storage._voter}
+    set {_uniqueStorage()._voter = newValue}
+  }
+
+  /// The client endpoint of its etcd member.
+  package var etcd: String {
+    get {_storage._etcd ?? String()}
+    set {_uniqueStorage()._etcd = newValue}
+  }
+  /// Returns true if `etcd` has been explicitly set.
+  package var hasEtcd: Bool {_storage._etcd != nil}
+  /// Clears the value of `etcd`. Subsequent reads from it will return its default value.
+  package mutating func clearEtcd() {_uniqueStorage()._etcd = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _bootID: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_DiskStrategyFacts: Sendable {
@@ -607,76 +816,211 @@ nonisolated extension Covey_V1_NodeFactsRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_Node: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Node"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}status\0")
-
-  fileprivate class _StorageClass {
-    var _metadata: Covey_V1_Metadata? = nil
-    var _status: Covey_V1_NodeStatus? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _metadata = source._metadata
-      _status = source._status
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}status\0\u{1}spec\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._metadata) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._metadata) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._status) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._spec) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._metadata {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._status {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._metadata {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._status {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._spec {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_Node, rhs: Covey_V1_Node) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._metadata != rhs_storage._metadata {return false}
-        if _storage._status != rhs_storage._status {return false}
-        return true
+    if lhs._metadata != rhs._metadata {return false}
+    if lhs._status != rhs._status {return false}
+    if lhs._spec != rhs._spec {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_NodeSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".NodeSpec"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cordoned\0\u{1}taints\0\u{1}overcommit\0\u{1}voter\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.cordoned) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.taints) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._overcommit) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.voter) }()
+      default: break
       }
-      if !storagesAreEqual {return false}
     }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.cordoned != false {
+      try visitor.visitSingularBoolField(value: self.cordoned, fieldNumber: 1)
+    }
+    if !self.taints.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.taints, fieldNumber: 2)
+    }
+    try { if let v = self._overcommit {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if self.voter != false {
+      try visitor.visitSingularBoolField(value: self.voter, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_NodeSpec, rhs: Covey_V1_NodeSpec) -> Bool {
+    if lhs.cordoned != rhs.cordoned {return false}
+    if lhs.taints != rhs.taints {return false}
+    if lhs._overcommit != rhs._overcommit {return false}
+    if lhs.voter != rhs.voter {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_Overcommit: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Overcommit"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cpu\0\u{1}memory\0\u{1}disk\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularDoubleField(value: &self._cpu) }()
+      case 2: try { try decoder.decodeSingularDoubleField(value: &self._memory) }()
+      case 3: try { try decoder.decodeSingularDoubleField(value: &self._disk) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._cpu {
+      try visitor.visitSingularDoubleField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._memory {
+      try visitor.visitSingularDoubleField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._disk {
+      try visitor.visitSingularDoubleField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_Overcommit, rhs: Covey_V1_Overcommit) -> Bool {
+    if lhs._cpu != rhs._cpu {return false}
+    if lhs._memory != rhs._memory {return false}
+    if lhs._disk != rhs._disk {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_Resources: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Resources"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.cpus) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.memoryBytes) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.diskBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.cpus != 0 {
+      try visitor.visitSingularInt64Field(value: self.cpus, fieldNumber: 1)
+    }
+    if self.memoryBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.memoryBytes, fieldNumber: 2)
+    }
+    if self.diskBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.diskBytes, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_Resources, rhs: Covey_V1_Resources) -> Bool {
+    if lhs.cpus != rhs.cpus {return false}
+    if lhs.memoryBytes != rhs.memoryBytes {return false}
+    if lhs.diskBytes != rhs.diskBytes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_NodeAddress: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".NodeAddress"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}ip\0\u{1}port\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.ip) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.port) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.ip.isEmpty {
+      try visitor.visitSingularStringField(value: self.ip, fieldNumber: 1)
+    }
+    if self.port != 0 {
+      try visitor.visitSingularUInt32Field(value: self.port, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_NodeAddress, rhs: Covey_V1_NodeAddress) -> Bool {
+    if lhs.ip != rhs.ip {return false}
+    if lhs.port != rhs.port {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -753,78 +1097,181 @@ nonisolated extension Covey_V1_DriverFacts: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0")
+
+  fileprivate class _StorageClass {
+    var _instance: String = String()
+    var _architecture: Covey_V1_Architecture = .unspecified
+    var _kernelRelease: String = String()
+    var _cpus: Int64 = 0
+    var _memoryBytes: Int64 = 0
+    var _version: String = String()
+    var _drivers: [Covey_V1_DriverFacts] = []
+    var _conditions: [Covey_V1_Condition] = []
+    var _disks: [Covey_V1_DiskStrategyFacts] = []
+    var _bootID: String? = nil
+    var _diskBytes: Int64? = nil
+    var _hasNetworks_p: Bool? = nil
+    var _address: Covey_V1_NodeAddress? = nil
+    var _reserved: Covey_V1_Resources? = nil
+    var _machines: Int64? = nil
+    var _voter: Bool = false
+    var _etcd: String? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _instance = source._instance
+      _architecture = source._architecture
+      _kernelRelease = source._kernelRelease
+      _cpus = source._cpus
+      _memoryBytes = source._memoryBytes
+      _version = source._version
+      _drivers = source._drivers
+      _conditions = source._conditions
+      _disks = source._disks
+      _bootID = source._bootID
+      _diskBytes = source._diskBytes
+      _hasNetworks_p = source._hasNetworks_p
+      _address = source._address
+      _reserved = source._reserved
+      _machines = source._machines
+      _voter = source._voter
+      _etcd = source._etcd
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.instance) }()
-      case 2: try { try decoder.decodeSingularEnumField(value: &self.architecture) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.kernelRelease) }()
-      case 4: try { try decoder.decodeSingularInt64Field(value: &self.cpus) }()
-      case 5: try { try decoder.decodeSingularInt64Field(value: &self.memoryBytes) }()
-      case 6: try { try decoder.decodeSingularStringField(value: &self.version) }()
-      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.drivers) }()
-      case 8: try { try decoder.decodeRepeatedMessageField(value: &self.conditions) }()
-      case 20: try { try decoder.decodeRepeatedMessageField(value: &self.disks) }()
-      case 120: try { try decoder.decodeSingularStringField(value: &self._bootID) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._instance) }()
+        case 2: try { try decoder.decodeSingularEnumField(value: &_storage._architecture) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._kernelRelease) }()
+        case 4: try { try decoder.decodeSingularInt64Field(value: &_storage._cpus) }()
+        case 5: try { try decoder.decodeSingularInt64Field(value: &_storage._memoryBytes) }()
+        case 6: try { try decoder.decodeSingularStringField(value: &_storage._version) }()
+        case 7: try { try decoder.decodeRepeatedMessageField(value: &_storage._drivers) }()
+        case 8: try { try decoder.decodeRepeatedMessageField(value: &_storage._conditions) }()
+        case 20: try { try decoder.decodeRepeatedMessageField(value: &_storage._disks) }()
+        case 120: try { try decoder.decodeSingularStringField(value: &_storage._bootID) }()
+        case 400: try { try decoder.decodeSingularInt64Field(value: &_storage._diskBytes) }()
+        case 401: try { try decoder.decodeSingularBoolField(value: &_storage._hasNetworks_p) }()
+        case 402: try { try decoder.decodeSingularMessageField(value: &_storage._address) }()
+        case 403: try { try decoder.decodeSingularMessageField(value: &_storage._reserved) }()
+        case 404: try { try decoder.decodeSingularInt64Field(value: &_storage._machines) }()
+        case 405: try { try decoder.decodeSingularBoolField(value: &_storage._voter) }()
+        case 406: try { try decoder.decodeSingularStringField(value: &_storage._etcd) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.instance.isEmpty {
-      try visitor.visitSingularStringField(value: self.instance, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._instance.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._instance, fieldNumber: 1)
+      }
+      if _storage._architecture != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._architecture, fieldNumber: 2)
+      }
+      if !_storage._kernelRelease.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._kernelRelease, fieldNumber: 3)
+      }
+      if _storage._cpus != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._cpus, fieldNumber: 4)
+      }
+      if _storage._memoryBytes != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._memoryBytes, fieldNumber: 5)
+      }
+      if !_storage._version.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._version, fieldNumber: 6)
+      }
+      if !_storage._drivers.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._drivers, fieldNumber: 7)
+      }
+      if !_storage._conditions.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._conditions, fieldNumber: 8)
+      }
+      if !_storage._disks.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._disks, fieldNumber: 20)
+      }
+      try { if let v = _storage._bootID {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 120)
+      } }()
+      try { if let v = _storage._diskBytes {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 400)
+      } }()
+      try { if let v = _storage._hasNetworks_p {
+        try visitor.visitSingularBoolField(value: v, fieldNumber: 401)
+      } }()
+      try { if let v = _storage._address {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 402)
+      } }()
+      try { if let v = _storage._reserved {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 403)
+      } }()
+      try { if let v = _storage._machines {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 404)
+      } }()
+      if _storage._voter != false {
+        try visitor.visitSingularBoolField(value: _storage._voter, fieldNumber: 405)
+      }
+      try { if let v = _storage._etcd {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 406)
+      } }()
     }
-    if self.architecture != .unspecified {
-      try visitor.visitSingularEnumField(value: self.architecture, fieldNumber: 2)
-    }
-    if !self.kernelRelease.isEmpty {
-      try visitor.visitSingularStringField(value: self.kernelRelease, fieldNumber: 3)
-    }
-    if self.cpus != 0 {
-      try visitor.visitSingularInt64Field(value: self.cpus, fieldNumber: 4)
-    }
-    if self.memoryBytes != 0 {
-      try visitor.visitSingularInt64Field(value: self.memoryBytes, fieldNumber: 5)
-    }
-    if !self.version.isEmpty {
-      try visitor.visitSingularStringField(value: self.version, fieldNumber: 6)
-    }
-    if !self.drivers.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.drivers, fieldNumber: 7)
-    }
-    if !self.conditions.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.conditions, fieldNumber: 8)
-    }
-    if !self.disks.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.disks, fieldNumber: 20)
-    }
-    try { if let v = self._bootID {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 120)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_NodeStatus, rhs: Covey_V1_NodeStatus) -> Bool {
-    if lhs.instance != rhs.instance {return false}
-    if lhs.architecture != rhs.architecture {return false}
-    if lhs.kernelRelease != rhs.kernelRelease {return false}
-    if lhs.cpus != rhs.cpus {return false}
-    if lhs.memoryBytes != rhs.memoryBytes {return false}
-    if lhs.version != rhs.version {return false}
-    if lhs.drivers != rhs.drivers {return false}
-    if lhs.conditions != rhs.conditions {return false}
-    if lhs.disks != rhs.disks {return false}
-    if lhs._bootID != rhs._bootID {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._instance != rhs_storage._instance {return false}
+        if _storage._architecture != rhs_storage._architecture {return false}
+        if _storage._kernelRelease != rhs_storage._kernelRelease {return false}
+        if _storage._cpus != rhs_storage._cpus {return false}
+        if _storage._memoryBytes != rhs_storage._memoryBytes {return false}
+        if _storage._version != rhs_storage._version {return false}
+        if _storage._drivers != rhs_storage._drivers {return false}
+        if _storage._conditions != rhs_storage._conditions {return false}
+        if _storage._disks != rhs_storage._disks {return false}
+        if _storage._bootID != rhs_storage._bootID {return false}
+        if _storage._diskBytes != rhs_storage._diskBytes {return false}
+        if _storage._hasNetworks_p != rhs_storage._hasNetworks_p {return false}
+        if _storage._address != rhs_storage._address {return false}
+        if _storage._reserved != rhs_storage._reserved {return false}
+        if _storage._machines != rhs_storage._machines {return false}
+        if _storage._voter != rhs_storage._voter {return false}
+        if _storage._etcd != rhs_storage._etcd {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -384,12 +384,23 @@ package nonisolated struct Covey_V1_OperationStatus: Sendable {
   /// Clears the value of `finishedAt`. Subsequent reads from it will return its default value.
   package mutating func clearFinishedAt() {self._finishedAt = nil}
 
+  /// Why nothing is working on it, such as a silent node. Set only by `Watch`.
+  package var obstacle: String {
+    get {_obstacle ?? String()}
+    set {_obstacle = newValue}
+  }
+  /// Returns true if `obstacle` has been explicitly set.
+  package var hasObstacle: Bool {self._obstacle != nil}
+  /// Clears the value of `obstacle`. Subsequent reads from it will return its default value.
+  package mutating func clearObstacle() {self._obstacle = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _error: Covey_V1_Error? = nil
   fileprivate var _finishedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _obstacle: String? = nil
 }
 
 package nonisolated struct Covey_V1_GetOperationRequest: Sendable {
@@ -689,7 +700,7 @@ nonisolated extension Covey_V1_OperationStage: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OperationStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}stages\0\u{1}error\0\u{3}finished_at\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}stages\0\u{1}error\0\u{3}finished_at\0\u{1}obstacle\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -701,6 +712,7 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.stages) }()
       case 3: try { try decoder.decodeSingularMessageField(value: &self._error) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._finishedAt) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self._obstacle) }()
       default: break
       }
     }
@@ -723,6 +735,9 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._finishedAt {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     } }()
+    try { if let v = self._obstacle {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -731,6 +746,7 @@ nonisolated extension Covey_V1_OperationStatus: SwiftProtobuf.Message, SwiftProt
     if lhs.stages != rhs.stages {return false}
     if lhs._error != rhs._error {return false}
     if lhs._finishedAt != rhs._finishedAt {return false}
+    if lhs._obstacle != rhs._obstacle {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -126,6 +126,19 @@ package enum Covey_V1_Snapshots: Sendable {
                 type: .clientStreaming
             )
         }
+        /// Namespace for "Replicate" metadata.
+        package enum Replicate: Sendable {
+            /// Request type for "Replicate".
+            package typealias Input = Covey_V1_ReplicateSnapshotRequest
+            /// Response type for "Replicate".
+            package typealias Output = Covey_V1_ReplicateSnapshotResponse
+            /// Descriptor for "Replicate".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Snapshots"),
+                method: "Replicate",
+                type: .serverStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Snapshots" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Create.descriptor,
@@ -135,7 +148,8 @@ package enum Covey_V1_Snapshots: Sendable {
             Restore.descriptor,
             Schedule.descriptor,
             Export.descriptor,
-            ImportSnapshot.descriptor
+            ImportSnapshot.descriptor,
+            Replicate.descriptor
         ]
     }
 }
@@ -305,6 +319,24 @@ extension Covey_V1_Snapshots {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ImportSnapshotRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ImportSnapshotResponse>
+
+        /// Handle the "Replicate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ReplicateSnapshotRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ReplicateSnapshotResponse` messages.
+        func replicate(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ReplicateSnapshotRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicateSnapshotResponse>
     }
 
     /// Service protocol for the "covey.v1.Snapshots" service.
@@ -458,6 +490,24 @@ extension Covey_V1_Snapshots {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ImportSnapshotRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ImportSnapshotResponse>
+
+        /// Handle the "Replicate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplicateSnapshotRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ReplicateSnapshotResponse` messages.
+        func replicate(
+            request: GRPCCore.ServerRequest<Covey_V1_ReplicateSnapshotRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicateSnapshotResponse>
     }
 
     /// Simple service protocol for the "covey.v1.Snapshots" service.
@@ -610,6 +660,25 @@ extension Covey_V1_Snapshots {
             request: GRPCCore.RPCAsyncSequence<Covey_V1_ImportSnapshotRequest, any Swift.Error>,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ImportSnapshotResponse
+
+        /// Handle the "Replicate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ReplicateSnapshotRequest` message.
+        ///   - response: A response stream of `Covey_V1_ReplicateSnapshotResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func replicate(
+            request: Covey_V1_ReplicateSnapshotRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_ReplicateSnapshotResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
     }
 }
 
@@ -700,6 +769,17 @@ extension Covey_V1_Snapshots.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ImportSnapshotResponse>(),
             handler: { request, context in
                 try await self.importSnapshot(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Snapshots.Method.Replicate.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ReplicateSnapshotRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ReplicateSnapshotResponse>(),
+            handler: { request, context in
+                try await self.replicate(
                     request: request,
                     context: context
                 )
@@ -797,6 +877,17 @@ extension Covey_V1_Snapshots.ServiceProtocol {
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func replicate(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ReplicateSnapshotRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicateSnapshotResponse> {
+        let response = try await self.replicate(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
     }
 }
 
@@ -908,6 +999,23 @@ extension Covey_V1_Snapshots.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
+        )
+    }
+
+    package func replicate(
+        request: GRPCCore.ServerRequest<Covey_V1_ReplicateSnapshotRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ReplicateSnapshotResponse> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_ReplicateSnapshotResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.replicate(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
         )
     }
 }
@@ -1103,6 +1211,29 @@ extension Covey_V1_Snapshots {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ImportSnapshotResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ImportSnapshotResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Replicate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplicateSnapshotRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ReplicateSnapshotRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ReplicateSnapshotResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func replicate<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ReplicateSnapshotRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ReplicateSnapshotRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ReplicateSnapshotResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ReplicateSnapshotResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1391,6 +1522,38 @@ extension Covey_V1_Snapshots {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Replicate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ReplicateSnapshotRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ReplicateSnapshotRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ReplicateSnapshotResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func replicate<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ReplicateSnapshotRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ReplicateSnapshotRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ReplicateSnapshotResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ReplicateSnapshotResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Snapshots.Method.Replicate.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1622,6 +1785,33 @@ extension Covey_V1_Snapshots.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ImportSnapshotRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ImportSnapshotResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Replicate" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ReplicateSnapshotRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func replicate<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ReplicateSnapshotRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ReplicateSnapshotResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.replicate(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ReplicateSnapshotRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ReplicateSnapshotResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -1888,6 +2078,37 @@ extension Covey_V1_Snapshots.ClientProtocol {
             producer: producer
         )
         return try await self.importSnapshot(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Replicate" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a node a replica of a snapshot, unless it has one. The replica is a snapshot of its own, and is deleted with the original.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func replicate<Result>(
+        _ message: Covey_V1_ReplicateSnapshotRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ReplicateSnapshotResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ReplicateSnapshotRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.replicate(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -1166,6 +1166,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `runtime`. Subsequent reads from it will return its default value.
   package mutating func clearRuntime() {_uniqueStorage()._runtime = nil}
 
+  /// Where it may run.
+  package var placement: Covey_V1_Placement {
+    get {_storage._placement ?? Covey_V1_Placement()}
+    set {_uniqueStorage()._placement = newValue}
+  }
+  /// Returns true if `placement` has been explicitly set.
+  package var hasPlacement: Bool {_storage._placement != nil}
+  /// Clears the value of `placement`. Subsequent reads from it will return its default value.
+  package mutating func clearPlacement() {_uniqueStorage()._placement = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1953,6 +1963,9 @@ package nonisolated struct Covey_V1_VirtualMachineMutation: Sendable {
   /// For a clone or fork: notes on what the copies do not inherit.
   package var left: [String] = []
 
+  /// For a dry run of a create that the scheduler would place: each node's verdict.
+  package var nodes: [Covey_V1_NodeVerdict] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2253,6 +2266,16 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   package var hasRuntime: Bool {_storage._runtime != nil}
   /// Clears the value of `runtime`. Subsequent reads from it will return its default value.
   package mutating func clearRuntime() {_uniqueStorage()._runtime = nil}
+
+  /// Where it may run.
+  package var placement: Covey_V1_Placement {
+    get {_storage._placement ?? Covey_V1_Placement()}
+    set {_uniqueStorage()._placement = newValue}
+  }
+  /// Returns true if `placement` has been explicitly set.
+  package var hasPlacement: Bool {_storage._placement != nil}
+  /// Clears the value of `placement`. Subsequent reads from it will return its default value.
+  package mutating func clearPlacement() {_uniqueStorage()._placement = nil}
 
   /// Changes or removes the image's health check, which a VM gets if `health` is not set.
   package var imageHealth: Covey_V1_HealthChange {
@@ -4208,7 +4231,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4258,6 +4281,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _snapshots: Covey_V1_SnapshotSchedule? = nil
     var _pool: String? = nil
     var _runtime: Covey_V1_RuntimeOptions? = nil
+    var _placement: Covey_V1_Placement? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4315,6 +4339,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _snapshots = source._snapshots
       _pool = source._pool
       _runtime = source._runtime
+      _placement = source._placement
     }
   }
 
@@ -4380,6 +4405,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 312: try { try decoder.decodeSingularMessageField(value: &_storage._snapshots) }()
         case 313: try { try decoder.decodeSingularStringField(value: &_storage._pool) }()
         case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
+        case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
         default: break
         }
       }
@@ -4533,6 +4559,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._runtime {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 320)
       } }()
+      try { if let v = _storage._placement {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4589,6 +4618,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._snapshots != rhs_storage._snapshots {return false}
         if _storage._pool != rhs_storage._pool {return false}
         if _storage._runtime != rhs_storage._runtime {return false}
+        if _storage._placement != rhs_storage._placement {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5608,7 +5638,7 @@ nonisolated extension Covey_V1_FieldChange: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VirtualMachineMutation"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{3}virtual_machine\0\u{2}b\u{1}changes\0\u{1}left\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}operation\0\u{3}virtual_machine\0\u{2}b\u{1}changes\0\u{1}left\0\u{2}k\u{4}nodes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5620,6 +5650,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
       case 2: try { try decoder.decodeSingularMessageField(value: &self._virtualMachine) }()
       case 100: try { try decoder.decodeRepeatedMessageField(value: &self.changes) }()
       case 101: try { try decoder.decodeRepeatedStringField(value: &self.left) }()
+      case 400: try { try decoder.decodeRepeatedMessageField(value: &self.nodes) }()
       default: break
       }
     }
@@ -5642,6 +5673,9 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
     if !self.left.isEmpty {
       try visitor.visitRepeatedStringField(value: self.left, fieldNumber: 101)
     }
+    if !self.nodes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.nodes, fieldNumber: 400)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5650,6 +5684,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
     if lhs._virtualMachine != rhs._virtualMachine {return false}
     if lhs.changes != rhs.changes {return false}
     if lhs.left != rhs.left {return false}
+    if lhs.nodes != rhs.nodes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5657,7 +5692,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -5699,6 +5734,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _startAtBoot: Bool = false
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
     var _runtime: Covey_V1_RuntimeOptions? = nil
+    var _placement: Covey_V1_Placement? = nil
     var _imageHealth: Covey_V1_HealthChange? = nil
 
       // This property is used as the initial default value for new instances of the type.
@@ -5749,6 +5785,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
       _runtime = source._runtime
+      _placement = source._placement
       _imageHealth = source._imageHealth
     }
   }
@@ -5808,6 +5845,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 210: try { try decoder.decodeRepeatedStringField(value: &_storage._sshKeys) }()
         case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
         case 321: try { try decoder.decodeSingularMessageField(value: &_storage._imageHealth) }()
+        case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
         default: break
         }
       }
@@ -5940,6 +5978,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       try { if let v = _storage._imageHealth {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 321)
       } }()
+      try { if let v = _storage._placement {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5988,6 +6029,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
         if _storage._runtime != rhs_storage._runtime {return false}
+        if _storage._placement != rhs_storage._placement {return false}
         if _storage._imageHealth != rhs_storage._imageHealth {return false}
         return true
       }

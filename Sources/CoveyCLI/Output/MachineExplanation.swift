@@ -16,6 +16,8 @@ struct MachineExplanation: Encodable {
     let readyWhen: String?
     /// Those that are not as wished.
     let conditions: [Condition]
+    /// Each node's verdict, while it waits for the scheduler.
+    let nodes: [NodeVerdict]?
     /// What is being done to it.
     let operation: Operation?
     let restart: RestartPolicy
@@ -34,8 +36,9 @@ struct MachineExplanation: Encodable {
     ///   - events: Of the machine, oldest first.
     init(
         _ machine: VirtualMachine, images: [Image] = [], kernels: [Kernel] = [], operations: [Operation],
-        events: [Event]
+        events: [Event], nodes: [NodeVerdict] = []
     ) {
+        self.nodes = nodes.isEmpty ? nil : nodes
         let (spec, status, id) = (machine.spec, machine.status, machine.metadata.id.description)
         name = machine.metadata.name
         phase = status.phase
@@ -60,6 +63,8 @@ struct MachineExplanation: Encodable {
         for condition in conditions {
             lines.append("\(condition.type) is \(condition.state.rawValue): \(condition.reason): \(condition.message)")
         }
+        if nodes != nil { lines.append("nodes:") }
+        for verdict in nodes ?? [] { lines.append("  \(verdict.node): \(verdict.reason ?? "it fits")") }
         if let operation {
             let stage = operation.status.stages.last { $0.state == .running }
             lines.append("in progress: \(operation.spec.kind.rawValue)\(stage.map { ", at \($0.name)" } ?? "")")
@@ -94,10 +99,14 @@ extension VirtualMachine {
         return ResourceReference("kernel", kernel.metadata.name)
     }
 
+    private var isOnSilentNode: Bool { status.conditions.contains { $0.reason == Condition.nodeSilent } }
+
     /// Why it is in its phase.
     fileprivate var reason: String {
         switch status.phase {
-        case .pending: "the node has not started processing it"
+        case .pending:
+            status.node == nil || status.unscheduled != nil
+                ? "it is waiting for the scheduler" : "the node has not started processing it"
         case .scheduled, .preparing: "the node is preparing its resources"
         case .starting: "its VMM is starting"
         case .running: isReady ? "it is ready" : "it is not ready yet"
@@ -107,7 +116,8 @@ extension VirtualMachine {
             status.suspended == nil
                 ? status.lastEndSentence ?? "it has not been started yet" : "its memory is saved for the next start"
         case .deleting: "it is being deleted"
-        case .unknown: "the node cannot determine the state of its VMM"
+        case .unknown:
+            isOnSilentNode ? "its node sends no heartbeats" : "the node cannot determine the state of its VMM"
         }
     }
 
@@ -123,13 +133,16 @@ extension VirtualMachine {
     /// What would change its state; one that waits for an image or a kernel is as one in phase `pending`.
     fileprivate func remedy(_ operation: Operation?, in phase: MachinePhase) -> String? {
         let name = metadata.name
+        if phase == .pending, status.unscheduled != nil {
+            return "it starts when a node has room: stop other VMs, or review the nodes with covey node ls"
+        }
         switch phase {
         case .pending, .scheduled, .preparing, .starting, .stopping, .deleting:
             return operation.map { "follow the progress: covey operation watch \($0.metadata.id)" }
         case .running: return isReady ? nil : "check the console log: covey logs --console \(name)"
         case .paused, .stopped: return finishedJobRemedy ?? phase.wayToRun(name)
         case .failed: return MachinePhase.stopped.wayToRun(name)
-        case .unknown: return "check the host: covey doctor"
+        case .unknown: return isOnSilentNode ? "check the node: covey node ls" : "check the host: covey doctor"
         }
     }
 }

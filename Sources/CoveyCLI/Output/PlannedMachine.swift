@@ -11,8 +11,11 @@ struct PlannedMachine: Encodable {
 
     let metadata: Identity
     let spec: MachineSpec
+    /// Each node's verdict; nil if the VM would not go through the scheduler.
+    let nodes: [NodeVerdict]?
 
-    init(_ machine: VirtualMachine) {
+    init(_ machine: VirtualMachine, nodes: [NodeVerdict] = []) {
+        self.nodes = nodes.isEmpty ? nil : nodes
         metadata = Identity(
             name: machine.metadata.name, tenant: machine.metadata.tenant, labels: machine.metadata.labels)
         spec = machine.spec
@@ -23,6 +26,9 @@ struct PlannedMachine: Encodable {
         try global.printed.object(self, name: metadata.name)
         if spec.imageID == nil, !global.quiet {
             Standard.error("covey: image \(spec.image) is not present and would be pulled or built first\n")
+        }
+        if nodes?.contains(where: \.chosen) == false, !global.quiet {
+            Standard.error("covey: no node can run vm \(metadata.name) now, so it would be pending\n")
         }
     }
 }

@@ -29,6 +29,10 @@ final class Progress: Sendable {
     /// Shows a state.
     func show(_ operation: Operation) {
         guard !quiet else { return }
+        if let text = operation.status.obstacle, state.withLock({ $0.said.insert(text).inserted }) {
+            clear()
+            write("\(operation.spec.target.name): \(text)\n")
+        }
         if live {
             guard let line = Progress.line(operation) else { return }
             state.withLock { $0.shown = true }
@@ -38,6 +42,17 @@ final class Progress: Sendable {
                 let text = "\(operation.spec.target.name): \(stage.name) \(stage.state.rawValue)"
                 if state.withLock({ $0.said.insert(text).inserted }) { write(text + "\n") }
             }
+        }
+    }
+
+    /// Shows a transfer that is no operation.
+    func show(activity: String, bytes: Int64) {
+        guard !quiet else { return }
+        if live {
+            state.withLock { $0.shown = true }
+            write("\r\u{1B}[K\(activity) \(ByteCount(bytes).rounded)…")
+        } else if state.withLock({ $0.said.insert(activity).inserted }) {
+            write(activity + "\n")
         }
     }
 

@@ -18,6 +18,7 @@ struct DoctorLook: Sendable {
         /// What its store says; nil where that does not answer.
         var kept: Kept?
         var trouble: CoveyError?
+        var peers: [Finding] = []
     }
 
     private struct Kept: Sendable {
@@ -60,6 +61,7 @@ struct DoctorLook: Sendable {
         }
         var answer = Answer(version: try await client.version(), node: try await client.nodeFacts())
         do { answer.kept = try await kept } catch { answer.trouble = CoveyError.wrapping(error) }
+        if answer.kept != nil, answer.node.status.address != nil { answer.peers = try await client.checkPeers() }
         return answer
     }
 
@@ -75,7 +77,7 @@ struct DoctorLook: Sendable {
             findings += Finding.findings(images: kept.images, kernels: kept.kernels)
         }
         if let trouble = answer.trouble { findings.append(Finding("store.answers", .failure, trouble)) }
-        return findings + Finding.findings(of: answer.node)
+        return findings + answer.peers + Finding.findings(of: answer.node)
     }
 
     /// The root: as it is named, as the daemon says, or by the folder of the socket that was asked for.

@@ -158,6 +158,16 @@ extension EtcdMember {
         }
     }
 
+    /// Stores the other voters now instead of at the next upkeep. After a restart, only they can say that it was removed.
+    package func refreshOthers() async throws {
+        let record = try await stored()
+        guard record.step == .voting else { return }
+        let own = EtcdAdministration(record.near, tls: folder.tls)
+        defer { own.close() }
+        try await own.settle()
+        try await know(try await own.members(), own)
+    }
+
     /// Remembers the others.
     func know(_ members: [EtcdAdministration.Member], _ voter: EtcdAdministration) async throws {
         try await change { record in

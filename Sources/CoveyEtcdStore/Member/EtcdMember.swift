@@ -42,6 +42,8 @@ package final class EtcdMember: Sendable {
         let joined = ContinuousClock.now
     }
 
+    /// Where Debian installs etcd.
+    package static let defaultProgram = "/usr/bin/etcd"
     static let process = "etcd"
     let folder: MemberFolder
     let program: String
@@ -57,7 +59,7 @@ package final class EtcdMember: Sendable {
     ///
     /// - Parameter reach: Called with the name of each step of a join once it is done; throws to stop there.
     package init(
-        _ folder: MemberFolder, program: String = "/usr/bin/etcd", supervisor: any ProcessSupervisor,
+        _ folder: MemberFolder, program: String = defaultProgram, supervisor: any ProcessSupervisor,
         pool: BlockingPool, settings: MemberSettings = MemberSettings(), times: Times = Times(),
         reach: @escaping @Sendable (String) throws -> Void = { _ in }
     ) {
@@ -79,6 +81,12 @@ package final class EtcdMember: Sendable {
 
     /// How far it has come in its cluster.
     package var phase: MemberRecord.Phase { state.withLock { $0.record?.step ?? .voting } }
+
+    /// Where other hosts reach it; nil unless it votes and listens beyond loopback.
+    package var votingEndpoint: EtcdEndpoint? {
+        guard let record = state.withLock({ $0.record }), record.step == .voting else { return nil }
+        return record.host.map { EtcdEndpoint(host: $0, port: record.clientPort) }
+    }
 
     /// Makes it where it was never made, and sees to it that it runs where it votes; one of an earlier daemon is taken
     /// over. One that joins does so while ``run(_:learned:)`` runs.

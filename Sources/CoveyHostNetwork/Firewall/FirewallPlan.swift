@@ -37,6 +37,8 @@ struct FirewallPlan: Hashable, Sendable {
     var quiet: [String] = []
     /// Whether IPv6 is carried.
     var hasIPv6: Bool
+    /// The addresses of the cluster's nodes; nil on a standalone host.
+    var nodes: Overlay?
     private var bridges: [HostedNetwork]
 
     /// The firewall of some networks, without machines.

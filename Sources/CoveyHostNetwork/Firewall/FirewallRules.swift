@@ -8,6 +8,36 @@ enum FirewallRules {
     static func routed(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.bridgePrefix)*\""
         return forwarding(ours) + policies(plan) + toHost(ours) + ports() + translation(ours)
+            + (plan.nodes.map { cluster($0, ours) } ?? [])
+    }
+
+    /// A VM's packets leave with its node's address. If they reached another node, they could pass for tunnel packets.
+    private static func cluster(_ nodes: Overlay, _ ours: String) -> [String] {
+        func match(_ field: String, _ addresses: [IPAddress]) -> [String] {
+            Dictionary(grouping: addresses, by: \.isVersion6).sorted { !$0.key && $1.key }.map { isVersion6, group in
+                "\(isVersion6 ? "ip6" : "ip") \(field) { \(group.map(\.description).joined(separator: ", ")) }"
+            }
+        }
+        let tunnel = "udp dport \(Overlay.port)"
+        let senders = match("saddr", nodes.peers.filter { $0.isVersion6 == nodes.local.isVersion6 })
+        return ["chain to_nodes {", "type filter hook forward priority -1; policy accept;"]
+            + match("daddr", nodes.peers).map { "iifname \(ours) ct direction original \($0) goto deny" } + ["}"]
+            + ["chain tunnels {", "type filter hook input priority -1; policy accept;"]
+            + senders.map { "\(tunnel) iifname != \(ours) \($0) \(match("daddr", [nodes.local])[0]) return" }
+            + ["\(tunnel) drop", "}"]
+            // After the host's own filters, so that the answer to a ``PeerProbe`` shows that it has passed them.
+            + ["chain probes {", "type filter hook input priority 200; policy accept;"]
+            + ["icmp type prot-unreachable", "icmpv6 type addr-unreachable"].map {
+                "\(tunnel) @th,64,8 0 reject with \($0)"
+            } + ["}"]
+    }
+
+    /// Every node has the same gateway, so a tunnel carries frames between VMs only.
+    private static func tunnels(_ ours: String) -> [String] {
+        [
+            "chain from_tunnel {", "type filter hook input priority 0; policy accept;", "iifname \(ours) drop", "}",
+            "chain to_tunnel {", "type filter hook output priority 0; policy accept;", "oifname \(ours) drop", "}",
+        ]
     }
 
     private static func forwarding(_ ours: String) -> [String] {
@@ -172,7 +202,7 @@ enum FirewallRules {
             "chain after {", "type filter hook postrouting priority 0; policy accept;",
             "oifname \(ours) limit name oifname map @receiving_packets drop",
             "}",
-        ]
+        ] + (plan.nodes == nil ? [] : tunnels("\"\(plan.names.tunnelPrefix)*\""))
     }
 }
 

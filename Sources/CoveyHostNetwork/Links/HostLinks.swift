@@ -179,4 +179,9 @@ struct HostLinks: ~Copyable {
         try beforeStep()
         try netlink.perform(message, subject)
     }
+
+    /// Reads a table of the kernel.
+    mutating func dump<T>(_ request: NetlinkMessage, _ subject: String, _ read: (NetlinkAnswer) -> T?) throws -> [T] {
+        try netlink.dump(request, subject, read)
+    }
 }

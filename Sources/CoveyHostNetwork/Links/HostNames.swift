@@ -74,4 +74,13 @@ struct HostNames: Hashable, Sendable {
         let text = String(number & 0xFF_FFFF, radix: 16)
         return String(repeating: "0", count: 6 - text.count) + text
     }
+
+    /// What the names of VXLAN devices begin with.
+    var tunnelPrefix: String { "x\(instance)" }
+
+    /// The VXLAN device of a network.
+    func tunnel(_ network: NetworkID) -> String { tunnelPrefix + network.tail(6) }
+
+    /// Whether a link is a VXLAN device of this instance.
+    func isTunnel(_ link: HostLink) -> Bool { link.kind == "vxlan" && link.name.hasPrefix(tunnelPrefix) }
 }

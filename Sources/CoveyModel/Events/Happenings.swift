@@ -22,6 +22,9 @@ extension MachineStatus {
         {
             found.append(Happening(.conditionChanged, lost.message, detail: lost.reason))
         }
+        if let waiting = unscheduled, waiting.reason != old.unscheduled?.reason {
+            found.append(Happening(.conditionChanged, waiting.message, detail: waiting.reason))
+        }
         return found
     }
 

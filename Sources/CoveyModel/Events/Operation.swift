@@ -39,6 +39,13 @@ package enum OperationKind: String, Codable, Sendable, CaseIterable {
     case deleteSnapshot
 }
 
+extension OperationKind {
+    /// How an unfinished operation ends when its VM is deleted. A stop has succeeded: with `--rm`, it is the cause.
+    package var stateOnceDeleted: OperationState {
+        self == .deleteMachine || self == .stopMachine || self == .killMachine ? .succeeded : .cancelled
+    }
+}
+
 /// What was asked.
 package struct OperationSpec: Hashable, Codable, Sendable {
     /// What it does.
@@ -120,6 +127,8 @@ package struct OperationStatus: Hashable, Codable, Sendable {
     package var error: CoveyError?
     /// When it ended.
     package var finishedAt: Timestamp?
+    /// Why nothing is working on it, such as a silent node; streamed, not stored.
+    package var obstacle: String?
 
     /// The status of an operation that was just asked for.
     package init(state: OperationState = .pending) {

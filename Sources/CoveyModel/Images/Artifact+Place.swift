@@ -27,15 +27,15 @@ extension CoveyError {
 }
 
 extension Image {
-    /// Whether machines of a node can have it: the node made it, or can make the same.
-    package func isObtainable(on node: NodeID) -> Bool {
-        status.node == nil || status.node == node || spec.isRepeatable
+    /// Whether a node can get it without a peer: it built it, or can build the same. Nil is any node of a cluster.
+    package func isObtainable(on node: NodeID?) -> Bool {
+        node == nil || status.node == nil || status.node == node || spec.isRepeatable
     }
 }
 
 extension Kernel {
-    /// Whether machines of a node can have it: the node made it, or can make the same.
-    package func isObtainable(on node: NodeID) -> Bool {
-        status.node == nil || status.node == node || spec.isRepeatable
+    /// Whether a node can get it without a peer: it built it, or can build the same. Nil is any node of a cluster.
+    package func isObtainable(on node: NodeID?) -> Bool {
+        node == nil || status.node == nil || status.node == node || spec.isRepeatable
     }
 }

@@ -58,8 +58,8 @@ package struct MachineLifecycle: Hashable, Sendable {
         case .running: [.paused, .stopping, .stopped, .preparing, .failed, .deleting, .unknown]
         case .paused: [.running, .stopping, .stopped, .preparing, .failed, .deleting, .unknown]
         case .stopping: [.stopped, .preparing, .failed, .deleting, .unknown]
-        case .stopped: [.scheduled, .preparing, .failed, .deleting]
-        case .failed: [.scheduled, .preparing, .stopped, .deleting]
+        case .stopped: [.pending, .scheduled, .preparing, .failed, .deleting]
+        case .failed: [.pending, .scheduled, .preparing, .stopped, .deleting]
         case .deleting: []
         case .unknown: [.running, .paused, .preparing, .stopping, .stopped, .failed, .deleting]
         }

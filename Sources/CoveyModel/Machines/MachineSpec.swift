@@ -94,6 +94,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var snapshots: SnapshotSchedule?
     /// How its processes are run; nil is as the image says.
     package var runtime: RuntimeOptions?
+    /// Where it may run; nil is anywhere, with the lowest priority.
+    package var placement: Placement?
 
     /// Creates a spec with the defaults of `covey vm create`.
     package init(
@@ -213,6 +215,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var startAtBoot = false
     /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
     package var onHostShutdown: HostShutdownAction?
+    /// Where it may run.
+    package var placement = Placement()
 
     /// A request for a VM from an image.
     package init(image: String) { self.image = image }
@@ -262,6 +266,7 @@ extension MachineSpec {
         networks = request.networks ?? []
         description = request.description.flatMap { $0.isEmpty ? nil : $0 }
         runtime = request.runtime?.unlessDefault
+        placement = request.placement.unlessDefault
         idleStopMilliseconds = request.idleStop?.wholeMilliseconds
         if let limit = request.stopTimeout { stopTimeoutMilliseconds = limit.wholeMilliseconds }
     }

@@ -2,6 +2,8 @@
 package struct Node: Hashable, Codable, Sendable {
     /// Id and name; the name is the host's.
     package var metadata: Metadata<Node>
+    /// What the operator has set.
+    package var spec = NodeSpec()
     /// What the host is and can do.
     package var status: NodeStatus
 
@@ -70,6 +72,20 @@ package struct NodeStatus: Hashable, Codable, Sendable {
     package var conditions: [Condition]
     /// The host's boot in which the daemon was started last, as the kernel names it; nil where an older one was.
     package var bootID: String?
+    /// The size of the file system that holds its VMs' disks.
+    package var disk: ByteCount?
+    /// Whether its VMs can have networks; nil if an older daemon did not say.
+    package var hasNetworks: Bool?
+    /// Where other nodes reach it; nil outside a cluster.
+    package var address: NodeAddress?
+    /// Whether it acts as a voter: it has the CA's key, and its etcd member, if any, votes.
+    @FalseWhenAbsent package var voter = false
+    /// The client endpoint of its etcd member.
+    package var etcd: String?
+    /// The sum of its VMs' reservations. The server adds it; it is not stored.
+    package var reserved: Resources?
+    /// The number of VMs that are bound to it. The server adds it; it is not stored.
+    package var machines: Int?
 
     /// Makes a status.
     package init(

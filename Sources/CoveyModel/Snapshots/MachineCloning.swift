@@ -41,6 +41,7 @@ package struct MachineClone: Hashable, Sendable {
         spec.protected = false
         spec.removeWhenStopped = false
         spec.hold = nil
+        spec.placement = spec.placement?.inherited
         spec.expiresAt = nil
         spec.source = MachineSource(machine: source.metadata.id, name: name)
         spec.networks = source.spec.networks.map {

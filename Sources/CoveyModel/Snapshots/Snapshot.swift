@@ -133,3 +133,8 @@ extension VirtualMachine {
         try checkForkable(drivers: drivers)
     }
 }
+
+extension Snapshot {
+    /// The label of a replica on another node, with the original's id.
+    package static let replicaLabel = "covey.replica-of"
+}

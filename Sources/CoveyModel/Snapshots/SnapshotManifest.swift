@@ -52,7 +52,7 @@ extension SnapshotManifest {
         status.state = .pending
         status.node = node
         status.lastError = nil
-        let own = [SnapshotSchedule.label, Metadata<VirtualMachine>.stackLabel]
+        let own = [SnapshotSchedule.label, Snapshot.replicaLabel, Metadata<VirtualMachine>.stackLabel]
         return Snapshot(
             metadata: Metadata(
                 id: id, name: name ?? snapshot.metadata.name, tenant: tenant.description,

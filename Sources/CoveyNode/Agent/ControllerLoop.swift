@@ -44,7 +44,6 @@ final class ControllerLoop<Resource: Sendable>: Sendable {
         _ changes: ChangeStream<Resource>, id identify: @escaping @Sendable (Resource) -> ID,
         observe: (@Sendable (Change<Resource>) async -> Void)? = nil, reconcile: @escaping Reconciler
     ) async throws {
-        defer { for timer in state.withLock({ $0.timers.values }) { timer.cancel() } }
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask {
                 // If the watch fails, the loop below must end too, or the error would never surface.
@@ -54,6 +53,14 @@ final class ControllerLoop<Resource: Sendable>: Sendable {
                     self.enqueue(change, identify)
                 }
             }
+            try await run(reconcile: reconcile)
+        }
+    }
+
+    /// Runs without a watch until it is cancelled, for a controller that enqueues all its work.
+    func run(reconcile: @escaping Reconciler) async throws {
+        defer { for timer in state.withLock({ $0.timers.values }) { timer.cancel() } }
+        try await withThrowingDiscardingTaskGroup { group in
             for await id in queue where activate(id) {
                 if isConcurrent {
                     group.addTask { try await self.process(id, reconcile) }

@@ -31,6 +31,8 @@ package struct MachineHost: Sendable {
     package var kernels: any KernelLibrary
     /// Catalogs of images and kernels.
     package var catalogs: any CatalogReader
+    /// Copies images and kernels from other nodes; nil outside a cluster.
+    package var fetcher: (any ArtifactFetcher)?
     /// The host's boot, as `/proc/sys/kernel/random/boot_id` names it; empty where nobody knows.
     package var bootID: String
     /// Root disks.
@@ -121,6 +123,8 @@ package struct StartNeeds: Hashable, Sendable {
 
 /// What can be configured of a node.
 package struct NodeSettings: Hashable, Sendable {
+    /// Where other nodes reach this one; nil outside a cluster.
+    package var address: NodeAddress?
     /// How restarts by policy are spaced.
     package var backoff = Backoff()
     /// How long a guest agent may take to answer after a start.

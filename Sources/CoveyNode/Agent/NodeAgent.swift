@@ -78,17 +78,21 @@ package final class NodeAgent: Sendable {
         }
         try await forgetFinishedRuns()
         try await copyGuests.launcher.removeOrphans()
-        for operation in try await repositories.operations.list().items where isForMachine(operation) {
-            early.keep(operation)
+        let unfinished = try await repositories.operations.list().items.filter(concerns)
+        for operation in unfinished where isForMachine(operation) { early.keep(operation) }
+        let overlay = node.settings.address.map {
+            OverlayController(node, address: $0, repositories: repositories, networks: networks)
         }
+        try await node.overOutages { try await overlay?.load() }
         try await withThrowingDiscardingTaskGroup { group in
+            group.addTask { try await overlay?.run() }
             group.addTask { try await self.artifacts.run { self.lookAtAll() } }
             group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.lookAtAll() } }
             group.addTask { try await self.volumes.run { self.lookAtAll() } }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.networks.run() }
-            group.addTask { try await self.watchOperations() }
+            group.addTask { try await self.watchOperations(after: unfinished) }
             group.addTask { try await self.resync() }
             var hasSwept = false
             try await node.follow(repositories.machines.watch(node: node.id)) { change in
@@ -147,6 +151,9 @@ package final class NodeAgent: Sendable {
     /// Removes a leak by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for an unreadable record.
     package func purge(_ id: String) async throws { try await quarantine.purge(id) }
 
+    /// Live progress of transfers from other nodes; nil outside a cluster.
+    package var transfers: ProgressBoard? { node.settings.address == nil ? nil : services.artifactCopies.progress }
+
     /// Whether an image, kernel or volume is being made, by its id.
     package func isBuilding(_ target: String) -> Bool { artifacts.isBuilding(target) || volumes.isBusy(target) }
 
@@ -186,8 +193,14 @@ package final class NodeAgent: Sendable {
     }
 
     /// Carries operations to the workers of their machines.
-    private func watchOperations() async throws {
-        try await node.follow(repositories.operations.watch()) { change in
+    ///
+    /// - Parameter unfinished: What was there at the start, which an older daemon may have stored without the node's key.
+    private func watchOperations(after unfinished: [Operation]) async throws {
+        let operations = repositories.operations
+        // Outside a cluster, an older daemon may still share the store.
+        let isCluster = try await node.overOutages { try await repositories.nodes.isCluster() }
+        for operation in unfinished where isCluster { try await node.overOutages { try await deliver(operation) } }
+        try await node.follow(isCluster ? operations.watch(node: node.id) : operations.watch()) { change in
             switch change {
             case .listed(let listing): for operation in listing.items { try await deliver(operation) }
             case .updated(let operation): try await deliver(operation)
@@ -217,14 +230,14 @@ package final class NodeAgent: Sendable {
 
     /// Whether an operation is still to be carried out here.
     private func concerns(_ operation: Operation) -> Bool {
-        !operation.status.state.isFinal && (operation.spec.node == nil || operation.spec.node == node.id)
+        !operation.status.state.isFinal && operation.spec.node == node.id
     }
 
     private func isForMachine(_ operation: Operation) -> Bool {
         switch operation.spec.kind {
         case .createMachine, .cloneMachine, .startMachine, .stopMachine, .killMachine, .restartMachine,
             .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine:
-            concerns(operation)
+            true
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
             .deleteSnapshot:
             false
@@ -252,9 +265,6 @@ package final class NodeAgent: Sendable {
         while true {
             try await node.clock.sleep(node.settings.resyncInterval)
             lookAtAll()
-            try await node.overOutages { try await repositories.operations.prune() }
-            try await node.overOutages { try await repositories.events.prune() }
-            try await node.overOutages { try await repositories.networks.sweep() }
         }
     }
 

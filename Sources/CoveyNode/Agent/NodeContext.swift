@@ -53,11 +53,6 @@ package final class NodeContext: Sendable {
     }
 }
 
-/// The result of `body`, or nil if it throws ``ErrorCode/notFound``.
-func ifFound<T>(_ body: () async throws -> T) async throws -> T? {
-    do { return try await body() } catch let error as CoveyError where error.code == .notFound { return nil }
-}
-
 extension CoveyError {
     /// Whether the store was unreachable, or the outcome of a write is unknown.
     var isOutage: Bool { code == .unavailable || code == .outcomeUnknown }

@@ -48,7 +48,7 @@ final class NodeServices: Sendable {
             catalogs: host.catalogs, cloner: cloner)
         artifacts = LocalArtifacts(
             node, repositories: repositories, images: host.images, kernels: host.kernels, builder: builder,
-            spool: spool, copies: artifactCopies)
+            spool: spool, copies: artifactCopies, fetcher: host.fetcher)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,

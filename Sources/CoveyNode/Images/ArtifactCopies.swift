@@ -12,6 +12,8 @@ package final class ArtifactCopies: Sendable {
     private enum Copy { case working, failed(CoveyError) }
     typealias Make = @Sendable () async throws -> Void
 
+    /// The transfers from other nodes, by the id of the image or kernel.
+    let progress = ProgressBoard()
     private let copies = Mutex<[String: Copy]>([:])
     private let (letters, post) = AsyncStream<(String, Make)>.makeStream()
 
@@ -54,10 +56,11 @@ package final class ArtifactCopies: Sendable {
                     let error = await self.attempt(make)
                     if let error {
                         logger.error(
-                            "cannot rebuild another node's image or kernel",
+                            "cannot copy another node's image or kernel",
                             metadata: ["id": "\(id)", "error": "\(error)"])
                     }
                     self.copies.withLock { $0[id] = error.map { .failed($0) } }
+                    self.progress.clear(id)
                     changed()
                 }
             }

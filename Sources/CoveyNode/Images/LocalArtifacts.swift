@@ -1,6 +1,7 @@
 internal import CoveyModel
 internal import CoveyStorage
 internal import CoveyStore
+internal import Logging
 
 /// The image and kernel of a VM, on this node.
 struct BootArtifacts: Sendable {
@@ -9,7 +10,7 @@ struct BootArtifacts: Sendable {
     let configuration: ImageConfiguration
 }
 
-/// Finds images and kernels on this node, and rebuilds here those that another node owns.
+/// Finds images and kernels on this node, and copies or rebuilds here those that another node owns.
 final class LocalArtifacts: Sendable {
     private let node: NodeContext
     private let repositories: Repositories
@@ -18,11 +19,13 @@ final class LocalArtifacts: Sendable {
     private let builder: ArtifactBuilder
     private let spool: UploadSpool
     private let copies: ArtifactCopies
+    private let fetcher: (any ArtifactFetcher)?
 
     init(
         _ node: NodeContext, repositories: Repositories, images: any ImageLibrary, kernels: any KernelLibrary,
-        builder: ArtifactBuilder, spool: UploadSpool, copies: ArtifactCopies
+        builder: ArtifactBuilder, spool: UploadSpool, copies: ArtifactCopies, fetcher: (any ArtifactFetcher)?
     ) {
+        self.fetcher = fetcher
         self.node = node
         self.repositories = repositories
         self.images = images
@@ -87,25 +90,65 @@ final class LocalArtifacts: Sendable {
     /// another node has it.
     private func local(_ image: Image) async throws -> StoredImage? {
         let id = image.metadata.id
-        if image.status.node == node.id || image.status.node == nil { return try await images.image(id) }
+        if image.status.node == node.id || image.status.node == nil && fetcher == nil {
+            return try await images.image(id)
+        }
         if let there = try await find(id) { return there }
-        guard image.spec.isRepeatable else {
+        guard image.spec.isRepeatable || fetcher != nil else {
             throw try await elsewhere("image", image.metadata.name, image.status.node)
         }
-        try copies.want("\(id)") { try await self.copy(image) }
+        try copies.want("\(id)") { [self] in
+            let reference = ResourceReference("image", image.metadata.name)
+            guard
+                try await fetch(
+                    .image(id), reference, image.status.digest, image.status.node, canRebuild: image.spec.isRepeatable)
+            else { return try await copy(image) }
+            try await dropOrphan(id)
+        }
         return nil
     }
 
     /// A kernel that is ready, on this node; as ``local(_:)-(Image)``.
     private func local(_ kernel: Kernel) async throws -> StoredKernel? {
         let id = kernel.metadata.id
-        if kernel.status.node == node.id || kernel.status.node == nil { return try await kernels.kernel(id) }
+        if kernel.status.node == node.id || kernel.status.node == nil && fetcher == nil {
+            return try await kernels.kernel(id)
+        }
         if let there = try await find(id) { return there }
-        guard kernel.spec.isRepeatable else {
+        guard kernel.spec.isRepeatable || fetcher != nil else {
             throw try await elsewhere("kernel", kernel.metadata.name, kernel.status.node)
         }
-        try copies.want("\(id)") { try await self.copy(kernel) }
+        try copies.want("\(id)") { [self] in
+            let reference = ResourceReference("kernel", kernel.metadata.name)
+            guard
+                try await fetch(
+                    .kernel(id), reference, kernel.status.digest, kernel.status.node,
+                    canRebuild: kernel.spec.isRepeatable)
+            else { return try await copy(kernel) }
+            try await dropOrphan(id)
+        }
         return nil
+    }
+
+    /// Copies it from another node. Returns false if it is to be rebuilt from its source instead.
+    private func fetch(
+        _ artifact: ArtifactID, _ reference: ResourceReference, _ digest: String?, _ owner: NodeID?, canRebuild: Bool
+    ) async throws -> Bool {
+        guard let fetcher else { return false }
+        do {
+            try await fetcher.fetch(artifact, digest: digest, owner: owner) { [board = copies.progress] done, total in
+                let name = "fetch \(reference.kind)"
+                board.report(
+                    artifact.description,
+                    OperationStage(name: name, state: .running, done: done, total: total, unit: "bytes"))
+            }
+        } catch let error as CoveyError {
+            guard canRebuild else { throw error.with(context: "cannot fetch \(reference)") }
+            node.logger.info(
+                "rebuilding from the source", metadata: ["artifact": "\(reference)", "reason": "\(error)"])
+            return false
+        }
+        return true
     }
 
     /// Whether something is here, whole or not.
@@ -166,6 +209,10 @@ final class LocalArtifacts: Sendable {
             try await kernels.remove(id)
             throw try await changed("kernel", kernel.metadata.name, kernel.status.node)
         }
+        try await dropOrphan(id)
+    }
+
+    private func dropOrphan(_ id: KernelID) async throws {
         do { _ = try await repositories.kernels.get(id) } catch let error as CoveyError where error.code == .notFound {
             try await kernels.remove(id)
             throw error

@@ -21,6 +21,12 @@ protocol PlanHook: MachineHook {
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction
 }
 
+/// Can hold back a start, before anything is prepared for it.
+protocol AdmissionHook: MachineHook {
+    /// A hook that returns false must see to it that the worker is woken when its answer may change.
+    func admit(_ machine: VirtualMachine) async throws -> Bool
+}
+
 /// Advances multi-step work in every turn, before operations are settled.
 protocol ProgressHook: MachineHook {
     /// Returns whether it changed the VM's record.
@@ -83,6 +89,7 @@ final class Hooks {
     let message: [any MessageHook]
     let preplan: [any PreplanHook]
     let plan: [any PlanHook]
+    let admission: [any AdmissionHook]
     let progress: [any ProgressHook]
     let reconcile: [any ReconcileHook]
     let prestart: [any PrestartHook]
@@ -95,6 +102,7 @@ final class Hooks {
         message = all.compactMap { $0 as? any MessageHook }
         preplan = all.compactMap { $0 as? any PreplanHook }
         plan = all.compactMap { $0 as? any PlanHook }
+        admission = all.compactMap { $0 as? any AdmissionHook }
         progress = all.compactMap { $0 as? any ProgressHook }
         reconcile = all.compactMap { $0 as? any ReconcileHook }
         prestart = all.compactMap { $0 as? any PrestartHook }

@@ -31,6 +31,8 @@ extension MachineWorker {
 
         // Hooks are called in this order, and cleaned up in the reverse order.
         let registered: [any MachineHook] = [
+            ReservationHook(vm),
+            EndpointHook(vm),
             operations,
             DisksHook(vm: vm, volumes: volumes),
             NetworkHook(vm: vm, networks: networks),

@@ -23,6 +23,8 @@ actor NetworkController {
     private var carried: [MachineID: [HostedInterface]] = [:]
     /// Interfaces of every machine of this node: their names are answered also when they do not run.
     private var named: [MachineID: [HostedInterface]] = [:]
+    /// The other nodes; nil outside a cluster.
+    private var remote: RemoteNetworks?
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var isolatedMachines: Set<MachineID> = []
     /// Whether it is known which machines have a run: before that nothing may be taken away.
@@ -196,6 +198,14 @@ actor NetworkController {
         await settleOrSay()
     }
 
+    /// The other nodes or their VMs have changed.
+    func changed(_ remote: RemoteNetworks) async {
+        guard remote != self.remote else { return }
+        self.remote = remote
+        changes += 1
+        await settleOrSay()
+    }
+
     /// A machine is gone.
     func removed(_ id: MachineID) async {
         generations["\(id)"] = nil
@@ -270,7 +280,7 @@ actor NetworkController {
 
     private var state: NetworkState {
         let used = Set(carried.values.joined().map(\.network))
-        return NetworkState(
+        var state = NetworkState(
             networks: used.sorted().compactMap { networks[$0].map(HostedNetwork.init) },
             interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
                 interfaces.map { interface in
@@ -279,6 +289,9 @@ actor NetworkController {
                     return interface
                 }
             })
+        state.overlay = remote?.overlay
+        state.overlay?.remotes.removeAll { !used.contains($0.network) }
+        return state
     }
 
     /// Brings the host to what is wanted now. Calls that come meanwhile share the next round.
@@ -312,7 +325,8 @@ actor NetworkController {
         await names.update(
             NameState(
                 networks: state.networks,
-                interfaces: named.merging(carried) { $1 }.sorted { $0.key < $1.key }.flatMap(\.value)))
+                interfaces: named.merging(carried) { $1 }.sorted { $0.key < $1.key }.flatMap(\.value)
+                    + (remote?.interfaces ?? [])))
         applied = at
     }
 

@@ -38,12 +38,15 @@ final class VolumeController: Sendable {
         for name in try await library.sweep() {
             node.logger.info("incomplete volume removed", metadata: ["name": "\(name)"])
         }
-        try await loop.run(
-            records.watch(), id: { $0.metadata.id },
-            reconcile: { id in
-                try await self.reconcile(id, changed)
-                return nil
-            })
+        let listing = try await node.overOutages { try await records.list() }
+        for record in listing.setAside { node.logger.error("record quarantined", metadata: ["key": "\(record.key)"]) }
+        for volume in listing.items where volume.status.node == node.id { loop.enqueue(volume.metadata.id) }
+        // Every later request has an operation, so the volumes of other nodes need not be watched.
+        try await loop.run { id in
+            try await self.reconcile(id, changed)
+            return nil
+        }
+        try Task.checkCancellation()
     }
 
     /// Handles a new or cancelled operation.
@@ -71,6 +74,8 @@ final class VolumeController: Sendable {
         case .pending, .building:
             try await make(volume)
             changed()
+            // It may have been resized before it existed.
+            loop.enqueue(id)
         case .ready:
             if let size = volume.status.size, size < volume.spec.size {
                 try await grow(volume)

@@ -60,6 +60,7 @@ package enum MethodRules {
         "covey.v1.Snapshots/Restore": .tenant(Permission(.snapshot, .use)),
         "covey.v1.Snapshots/Schedule": .tenant(Permission(.snapshot, .create)),
         "covey.v1.Snapshots/Export": .tenant(Permission(.snapshot, .use)),
+        "covey.v1.Snapshots/Replicate": .tenant(Permission(.snapshot, .create)),
         "covey.v1.Snapshots/ImportSnapshot": .tenant(Permission(.snapshot, .create)),
         "covey.v1.Pools/Create": .tenant(Permission(.pool, .create)),
         "covey.v1.Pools/Get": .tenant(Permission(.pool, .read)),
@@ -92,8 +93,27 @@ package enum MethodRules {
         "covey.v1.Monitoring/Usage": .host(Permission(.node, .read)),
         "covey.v1.Monitoring/Leaks": .host(Permission(.node, .read)),
         "covey.v1.Monitoring/PurgeLeak": .host(Permission(.node, .delete)),
+        "covey.v1.Nodes/Update": .host(Permission(.node, .change)),
+        "covey.v1.Nodes/Explain": .tenant(Permission(.vm, .read)),
+        "covey.v1.Cluster/Initialize": .host(Permission(.node, .create)),
+        "covey.v1.Cluster/Join": .host(Permission(.node, .create)),
+        "covey.v1.Cluster/Leave": .host(Permission(.node, .delete)),
+        "covey.v1.Cluster/RemoveNode": .host(Permission(.node, .delete)),
+        "covey.v1.Cluster/Status": .host(Permission(.node, .read)),
+        "covey.v1.Cluster/CheckPeers": .host(Permission(.node, .read)),
+        "covey.v1.Cluster/CreateToken": .host(Permission(.node, .create)),
+        "covey.v1.Cluster/ListTokens": .host(Permission(.node, .read)),
+        "covey.v1.Cluster/DeleteToken": .host(Permission(.node, .delete)),
         "grpc.health.v1.Health/Check": .open,
         "grpc.health.v1.Health/Watch": .open,
         "grpc.reflection.v1.ServerReflection/ServerReflectionInfo": .open,
+    ]
+
+    /// What nodes may call beside those.
+    static let peers: [String: MethodRule] = [
+        "covey.peer.Peers/Renew": .host(Permission(.node, .use)),
+        "covey.peer.Peers/GetCAKey": .host(Permission(.node, .use)),
+        "covey.peer.Peers/ListFiles": .host(Permission(.node, .use)),
+        "covey.peer.Peers/ReadFile": .host(Permission(.node, .use)),
     ]
 }

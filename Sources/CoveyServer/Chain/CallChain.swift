@@ -5,7 +5,7 @@ package import GRPCCore
 internal import GRPCProtobuf
 package import Logging
 
-/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, error mapping.
+/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, forwarding, error mapping.
 package struct CallChain: ServerInterceptor {
     /// The metadata key under which the transport says who the peer is; what a client sends under it is dropped.
     package static let peerKey = "covey-peer-uid"
@@ -18,6 +18,8 @@ package struct CallChain: ServerInterceptor {
     private let limiter: CallLimiter
     private let shutdown: ShutdownSignal
     private let logger: Logger
+    /// Where calls are forwarded; nil outside a cluster.
+    private let peers: PeerPool?
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
@@ -31,8 +33,9 @@ package struct CallChain: ServerInterceptor {
 
     init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limiter: CallLimiter, shutdown: ShutdownSignal, logger: Logger
+        limiter: CallLimiter, shutdown: ShutdownSignal, peers: PeerPool? = nil, logger: Logger
     ) {
+        self.peers = peers
         self.callers = callers
         self.authorizer = authorizer
         self.rules = rules
@@ -47,37 +50,55 @@ package struct CallChain: ServerInterceptor {
     ) async throws -> StreamingServerResponse<Output> {
         let method = context.descriptor.fullyQualifiedMethod
         do {
-            let caller = try caller(of: request.metadata)
-            try limiter.take(caller)
+            let caller = try await caller(of: request.metadata, context)
+            // A forwarded call has been counted by the node that took it.
+            if caller.node == nil { try limiter.take(caller) }
             guard let rule = rules[method] else {
                 throw CoveyError(.denied, "method \(method) has no access rule and is denied")
             }
             if shutdown.isRaised { throw CallChain.stopping }
-            var admitted = request
             let gate = FirstMessage(method: method, rule: rule, caller: caller, authorizer: authorizer)
-            admitted.messages = RPCAsyncSequence(
-                wrapping: AdmittedMessages(base: request.messages, gate: gate))
-            var response = try await HostRights.$ofCaller.withValue(rights(of: request.metadata)) { [admitted] in
-                try await next(admitted, context)
-            }
-            switch response.accepted {
-            case .failure(let error): return StreamingServerResponse(error: error)
-            case .success(var contents):
-                let produce = contents.producer
-                contents.producer = { writer in
-                    do { return try await untilLeft(context) { try await produce(writer) } } catch {
-                        throw failed(method, error)
+            let messages = ReplayableMessages(
+                RPCAsyncSequence(wrapping: AdmittedMessages(base: request.messages, gate: gate)))
+            let admitted = StreamingServerRequest(
+                metadata: request.metadata, messages: RPCAsyncSequence(wrapping: messages))
+            var contents: StreamingServerResponse<Output>.Contents
+            do {
+                contents = try await Caller.$current.withValue(caller) {
+                    try await HostRights.$ofCaller.withValue(rights(of: request.metadata)) {
+                        try await next(admitted, context).accepted.get()
                     }
                 }
-                response.accepted = .success(contents)
-                return response
+            } catch let other as OnOtherNode {
+                contents = .init(metadata: [:]) { _ in throw other }
             }
+            let produce = contents.producer
+            contents.producer = { writer in
+                do {
+                    return try await untilLeft(context) {
+                        do {
+                            return try await Caller.$current.withValue(caller) { try await produce(writer) }
+                        } catch let other as OnOtherNode {
+                            // A call is forwarded at most once.
+                            guard let peers, caller.node == nil else { throw other.refusal }
+                            try await peers.forward(context.descriptor, to: other.node, messages, responses: writer)
+                            return [:]
+                        }
+                    }
+                } catch { throw failed(method, error) }
+            }
+            return StreamingServerResponse(accepted: .success(contents))
         } catch { throw failed(method, error) }
     }
 
-    private func caller(of metadata: GRPCCore.Metadata) throws(CoveyError) -> Caller {
+    private func caller(of metadata: GRPCCore.Metadata, _ context: ServerContext) async throws -> Caller {
         switch callers {
         case .fixed(let caller): return caller
+        case .nodeCertificate(let isMember):
+            guard let node = NodeTLS.peer(of: context), try await isMember(node) else {
+                throw CoveyError(.unauthenticated, "the client certificate is not that of a node of this cluster")
+            }
+            return Caller(node: node)
         case .peerCredentials:
             let named = metadata[stringValues: CallChain.peerKey].first { _ in true }
             guard let named, let uid = UInt32(named) else {
@@ -89,7 +110,7 @@ package struct CallChain: ServerInterceptor {
 
     private func rights(of metadata: GRPCCore.Metadata) -> HostRights? {
         switch callers {
-        case .fixed: nil
+        case .fixed, .nodeCertificate: nil
         case .peerCredentials:
             metadata[stringValues: CallChain.rightsKey].first { _ in true }.flatMap { HostRights($0) }
         }
@@ -100,7 +121,10 @@ package struct CallChain: ServerInterceptor {
         _ context: ServerContext, _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
         try await withThrowingTaskGroup(of: Result?.self) { group in
-            group.addTask { try await body() }
+            group.addTask {
+                try await Caller.$hasLeft.withValue(
+                    { context.cancellation.isCancelled && !shutdown.isRaised }, operation: body)
+            }
             group.addTask {
                 try await context.cancellation.cancelled
                 throw CoveyError(.cancelled, "the client disconnected or its deadline expired")

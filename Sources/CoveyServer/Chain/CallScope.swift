@@ -41,6 +41,7 @@ extension Covey_V1_SuspendVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_ResumeVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_DeleteVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: MutationMessage {}
+extension Covey_V1_ExplainPlacementRequest: TenantMessage {}
 extension Covey_V1_ListExecsRequest: TenantMessage {}
 extension Covey_V1_SignalExecRequest: TenantMessage {}
 extension Covey_V1_LogsRequest: TenantMessage {}
@@ -75,6 +76,7 @@ extension Covey_V1_DeleteSnapshotRequest: MutationMessage {}
 extension Covey_V1_RestoreSnapshotRequest: MutationMessage {}
 extension Covey_V1_ScheduleSnapshotsRequest: MutationMessage {}
 extension Covey_V1_ExportSnapshotRequest: TenantMessage {}
+extension Covey_V1_ReplicateSnapshotRequest: MutationMessage {}
 extension Covey_V1_CreatePoolRequest: MutationMessage {}
 extension Covey_V1_GetPoolRequest: TenantMessage {}
 extension Covey_V1_ListPoolsRequest: TenantMessage {}

@@ -7,6 +7,7 @@ final class OperationFeed: Sendable {
     private struct State {
         var operation: Operation
         var live: [OperationStage] = []
+        var obstacle: String?
     }
 
     private let state: Mutex<State>
@@ -40,6 +41,15 @@ final class OperationFeed: Sendable {
         }
     }
 
+    /// Takes what the operation waits for; nil is nothing.
+    func waiting(for obstacle: String?) {
+        state.withLock { state in
+            guard !state.operation.status.state.isFinal, obstacle != state.obstacle else { return }
+            state.obstacle = obstacle
+            continuation.yield(OperationFeed.join(state))
+        }
+    }
+
     /// Ends the feed without a last state.
     func finish() { continuation.finish() }
 
@@ -55,6 +65,7 @@ final class OperationFeed: Sendable {
             operation.status.stages[index].total = stage.total
             operation.status.stages[index].unit = stage.unit
         }
+        operation.status.obstacle = state.obstacle
         return operation
     }
 }

@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyStore
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Operations`.
 package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
@@ -35,21 +36,22 @@ package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
         let operation = try await operation(request.tenant, request.id)
         let id = operation.metadata.id
         let feed = OperationFeed(operation)
-        let context = context
-        let tenant = try Tenant(operation.metadata.tenant)
-        let node = operation.spec.node ?? context.settings.node
         try await withThrowingTaskGroup(of: Bool.self) { group in
             group.addTask {
                 defer { feed.finish() }
-                try await follow(id, tenant, into: feed)
+                try await follow(operation.metadata, into: feed)
                 return false
             }
             group.addTask {
                 do {
-                    try await context.gateway.progress(on: node, of: id) { feed.progress($0) }
+                    try await followProgress(of: operation, into: feed)
                 } catch let error as CoveyError where error.code == .unavailable || error.code == .notFound {
                     // The node's figures are an extra; what is stored is still watched.
                 }
+                return false
+            }
+            group.addTask {
+                try await reportObstacles(of: id, into: feed)
                 return false
             }
             group.addTask {
@@ -71,8 +73,36 @@ package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
         return Covey_V1_Operation(try await context.repositories.operations.requestCancel(operation.metadata.id))
     }
 
-    private func follow(_ id: OperationID, _ tenant: Tenant, into feed: OperationFeed) async throws {
-        for try await change in context.repositories.operations.watch(tenant) {
+    private func followProgress(of operation: Operation, into feed: OperationFeed) async throws {
+        guard let node = operation.spec.node else { return }
+        let (id, tenant) = (operation.metadata.id, operation.metadata.tenant)
+        do { try await context.gateway.progress(on: node, of: id) { feed.progress($0) } } catch let other as OnOtherNode
+        {
+            let request = Covey_V1_WatchOperationRequest.with { ($0.tenant, $0.id) = (tenant, "\(id)") }
+            try await context.call(other) { client in
+                try await Covey_V1_Operations.Client(wrapping: client).watch(request, options: PeerPool.streamOptions) {
+                    for try await state in $0.messages { feed.progress(try Operation(state).status.stages) }
+                }
+            }
+        }
+    }
+
+    /// Tells the caller while the operation waits for a silent node or for the scheduler.
+    private func reportObstacles(of id: OperationID, into feed: OperationFeed) async throws {
+        while true {
+            // Most operations have finished by then, and cost no further read.
+            try await Task.sleep(for: .seconds(2))
+            do {
+                feed.waiting(for: try await context.obstacle(of: try await context.repositories.operations.get(id)))
+            } catch is CoveyError {
+                // The watch reports what is wrong with the store or the operation.
+            }
+        }
+    }
+
+    private func follow(_ operation: CoveyModel.Metadata<Operation>, into feed: OperationFeed) async throws {
+        let id = operation.id
+        for try await change in context.repositories.operations.watch(operation) {
             switch change {
             case .listed(let listing):
                 guard let now = listing.items.first(where: { $0.metadata.id == id }) else {

@@ -8,21 +8,31 @@ struct MachineResolution: Sendable {
     let context: ServiceContext
     /// Whether nothing is made: what would be made or fetched before the machine is passed over.
     let dryRun: Bool
+    /// The node that must be able to get the image and the kernel; nil in a cluster, where every node can.
+    private var host: NodeID?
 
     init(_ context: ServiceContext, dryRun: Bool = false) {
         self.context = context
         self.dryRun = dryRun
+        host = context.settings.node
     }
 
     /// The spec that a request means. The built-in image is asked for where it is not there yet.
-    func resolve(_ request: MachineRequest, tenant: Tenant, requestID: String) async throws -> MachineSpec {
-        var spec = try context.validation.spec(request)
+    func resolve(
+        _ request: MachineRequest, _ routing: MachineRouting, tenant: Tenant, requestID: String
+    ) async throws -> MachineSpec {
+        var spec = try await context.validation(on: routing.target).spec(request)
         let shares = try shares(request.shares)
-        let facts = try await facts()
-        try context.validation.check(driver: spec.driver, accel: spec.accel, facts: facts?.drivers ?? [])
-        let (image, kernel) = try await parts(request, tenant: tenant, requestID: requestID)
+        if let target = routing.target {
+            // A node that has not registered yet refuses by itself what it cannot run.
+            let drivers = try await ifFound { try await context.repositories.nodes.get(target).status.drivers }
+            try context.validation.check(driver: spec.driver, accel: spec.accel, facts: drivers ?? [])
+        }
+        var scoped = self
+        scoped.host = routing.isCluster ? nil : routing.target
+        let (image, kernel) = try await scoped.parts(request, tenant: tenant, requestID: requestID)
         if let image {
-            try await checkPlace(image)
+            try await scoped.checkPlace(image)
             try context.validation.check(disk: request.disk, image: image)
             try check(image.spec.architecture, of: ResourceReference("image", image.metadata.name))
         }
@@ -32,7 +42,7 @@ struct MachineResolution: Sendable {
             if let change = request.imageHealth { spec.health = try change.applied(to: spec.health) }
         }
         spec.networks = try await networks(request, tenant: tenant)
-        try await checkFree(spec.ports)
+        if routing.target == context.settings.node { try await checkFree(spec.ports) }
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
         spec.imageID = image?.metadata.id
@@ -85,15 +95,6 @@ struct MachineResolution: Sendable {
         let name = "\(label.isEmpty ? "vm" : label)-\(tail)"
         try Names.checkLabel(name, kind: "vm")
         return name
-    }
-
-    private func facts() async throws -> NodeStatus? {
-        do {
-            return try await context.repositories.nodes.get(context.settings.node).status
-        } catch let error as CoveyError where error.code == .notFound {
-            // The agent has not looked at the host yet; it refuses by itself what cannot run.
-            return nil
-        }
     }
 
     /// The image that a name means; the built-in one and a catalog's are asked for where they are not there yet.
@@ -180,7 +181,7 @@ struct MachineResolution: Sendable {
                     .conflict, "kernel \(name) is \(kernel.status.state.rawValue)",
                     remedy: "for details: covey kernel inspect \(name)", resource: ResourceReference("kernel", name))
             }
-            guard kernel.isObtainable(on: context.settings.node) else {
+            guard kernel.isObtainable(on: host) else {
                 throw CoveyError.elsewhere(
                     "kernel", name, node: try await context.repositories.nodes.name(of: kernel.status.node))
             }
@@ -195,13 +196,12 @@ struct MachineResolution: Sendable {
     /// The default, or where it was removed or failed, or only another node has it, the newest that can be used.
     private func defaultKernel(_ tenant: Tenant) async throws -> Kernel {
         let kernels = context.repositories.kernels
-        let node = context.settings.node
         let standard = try await kernels.getDefault(tenant)
-        if let standard, standard.status.state.isUsable, standard.isObtainable(on: node) { return standard }
-        let all = try await kernels.list(tenant).items.filter { $0.isObtainable(on: node) }
+        if let standard, standard.status.state.isUsable, standard.isObtainable(on: host) { return standard }
+        let all = try await kernels.list(tenant).items.filter { $0.isObtainable(on: host) }
         let newest = all.filter { $0.status.state == .ready }.max { $0.metadata.createdAt < $1.metadata.createdAt }
         guard let newest else {
-            if let standard, !standard.isObtainable(on: node) {
+            if let standard, !standard.isObtainable(on: host) {
                 throw CoveyError.elsewhere(
                     "kernel", standard.metadata.name,
                     node: try await context.repositories.nodes.name(of: standard.status.node))
@@ -215,7 +215,7 @@ struct MachineResolution: Sendable {
 
     /// Errors: ``ErrorCode/conflict`` where only another node has it.
     func checkPlace(_ image: Image) async throws {
-        guard !image.isObtainable(on: context.settings.node) else { return }
+        guard !image.isObtainable(on: host) else { return }
         throw CoveyError.elsewhere(
             "image", image.metadata.name, node: try await context.repositories.nodes.name(of: image.status.node))
     }

@@ -9,8 +9,10 @@ extension VirtualMachineService {
     ) async throws -> Covey_V1_VirtualMachineMutation {
         var change = try MachineChange(request)
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
-        try context.validation.check(change)
         let machine = try await machine(request.tenant, request.name)
+        try await context.preferNode(of: machine)
+        let validation = try await context.validation(on: machine.status.node)
+        try validation.check(change)
         let (resolution, tenant) = (MachineResolution(context), try Tenant(named: request.tenant))
         let asked = change.fingerprint
         change.life = context.repositories.machines.resolved(change.life)
@@ -20,8 +22,8 @@ extension VirtualMachineService {
             mount.path = MachineValidation.plain(mount.path)
             return mount
         }
-        try await resolution.checkFree(change.publish, on: machine.status.node)
-        let (wish, live, validation) = (change, try await live(machine), context.validation)
+        if let node = machine.status.node { try await resolution.checkFree(change.publish, on: node) }
+        let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {
             MachineChangePlan(from: old, to: new, image: image, live: live)
@@ -64,7 +66,7 @@ extension VirtualMachineService {
         let made = try await context.repositories.machines.create(
             try Tenant(named: request.tenant), name: request.newName, labels: source.metadata.copiedLabels,
             spec: clone.spec,
-            node: source.status.node ?? context.settings.node, requestID: context.requestID(request.requestID),
+            node: source.boundNode(), requestID: context.requestID(request.requestID),
             kind: .cloneMachine)
         var answer = Covey_V1_VirtualMachineMutation()
         answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
@@ -78,7 +80,7 @@ extension VirtualMachineService {
         guard !machine.status.phase.holdsNothing else { return [] }
         let status: NodeStatus
         do {
-            status = try await context.repositories.nodes.get(machine.status.node ?? context.settings.node).status
+            status = try await context.repositories.nodes.get(machine.boundNode()).status
         } catch let error as CoveyError where error.code == .notFound {
             return []
         }

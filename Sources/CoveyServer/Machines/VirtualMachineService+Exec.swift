@@ -25,7 +25,7 @@ extension VirtualMachineService {
             }
             return try ExecInput(input)
         }
-        try await context.gateway.exec(on: node(of: machine), machine, command, input: input) { output in
+        try await context.gateway.exec(on: machine.boundNode(), machine, command, input: input) { output in
             try await response.write(Covey_V1_ExecResponse(output))
         }
     }
@@ -44,7 +44,7 @@ extension VirtualMachineService {
             stderrOffset: start.hasStderrOffset ? max(0, start.stderrOffset) : nil,
             size: start.hasSize ? try TerminalSize(start.size) : nil,
             recent: start.hasRecent ? max(0, start.recent) : nil)
-        let machine = try await machine(start.tenant, start.name)
+        let machine = try await placed(try await machine(start.tenant, start.name))
         let input = ExecInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let input) = message.request else {
@@ -52,7 +52,7 @@ extension VirtualMachineService {
             }
             return try ExecInput(input)
         }
-        try await context.gateway.attach(on: node(of: machine), machine, command, input: input) { output in
+        try await context.gateway.attach(on: machine.boundNode(), machine, command, input: input) { output in
             try await response.write(Covey_V1_ExecResponse(output))
         }
     }
@@ -61,7 +61,7 @@ extension VirtualMachineService {
         request: Covey_V1_ListExecsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListExecsResponse {
         let machine = try await machine(request.tenant, request.name)
-        let node = node(of: machine)
+        let node = try machine.boundNode()
         let execs = try await context.bounded("listing the processes of vm \(machine.metadata.name)") { gateway in
             try await gateway.execs(on: node, machine)
         }
@@ -79,7 +79,7 @@ extension VirtualMachineService {
         }
         guard !request.exec.isEmpty else { throw CoveyError(.invalid, "the request does not specify an exec") }
         let machine = try await machine(request.tenant, request.name)
-        let node = node(of: machine)
+        let node = try machine.boundNode()
         let exec = request.exec
         try await context.bounded("signalling exec \(exec) of vm \(machine.metadata.name)") { gateway in
             let known = try await gateway.execs(on: node, machine).first { $0.id == exec }
@@ -97,7 +97,8 @@ extension VirtualMachineService {
     package func logs(
         request: Covey_V1_LogsRequest, response: RPCWriter<Covey_V1_LogsResponse>, context call: ServerContext
     ) async throws {
-        let machine = try await machine(request.tenant, request.name)
+        let found = try await machine(request.tenant, request.name)
+        let machine = request.follow ? try await placed(found) : found
         let source: LogQuery.Source
         if request.console {
             source = .console
@@ -109,7 +110,7 @@ extension VirtualMachineService {
         let query = LogQuery(
             source, follow: request.follow, since: request.hasSince ? try Timestamp(request.since) : nil,
             tail: request.hasTail ? try tail(request.tail) : nil)
-        try await context.gateway.logs(on: node(of: machine), machine, query) { chunk in
+        try await context.gateway.logs(on: machine.boundNode(), machine, query) { chunk in
             try await response.write(Covey_V1_LogsResponse(chunk))
         }
     }
@@ -121,28 +122,14 @@ extension VirtualMachineService {
         return Int(count)
     }
 
-    /// The node that has a machine.
-    func node(of machine: VirtualMachine) -> NodeID { machine.status.node ?? context.settings.node }
-
-    /// Waits for a machine that is on its way up. Errors: ``ErrorCode/conflict`` for one that is not.
+    /// Waits for a VM that is starting. Errors: ``ErrorCode/conflict`` for one that is not.
     func running(_ machine: VirtualMachine) async throws -> VirtualMachine {
-        if try isRunning(machine) { return machine }
-        let id = machine.metadata.id
-        for try await change in context.repositories.machines.watch(try Tenant(machine.metadata.tenant)) {
-            switch change {
-            case .listed(let listing):
-                guard let now = listing.items.first(where: { $0.metadata.id == id }) else {
-                    throw CoveyError.notFound("vm", machine.metadata.name)
-                }
-                if try isRunning(now) { return now }
-            case .updated(let now):
-                if now.metadata.id == id, try isRunning(now) { return now }
-            case .removed(let gone):
-                if gone == id { throw CoveyError.notFound("vm", machine.metadata.name) }
-            case .setAside: continue
-            }
-        }
-        throw CoveyError(.unavailable, "the watch of vm \(machine.metadata.name) ended")
+        try await context.wait(for: machine, until: isRunning)
+    }
+
+    /// Waits until a VM that is to run has a node.
+    private func placed(_ machine: VirtualMachine) async throws -> VirtualMachine {
+        try await context.wait(for: machine) { $0.status.node != nil || $0.spec.wanted == .stopped }
     }
 
     /// Whether it runs; false while it is on its way up.

@@ -25,7 +25,7 @@ extension ServiceContext {
     /// The drivers of a machine's node whose machines can be forked.
     func forkingDrivers(_ machine: VirtualMachine) async throws -> [DriverName] {
         do {
-            let node = try await repositories.nodes.get(machine.status.node ?? settings.node)
+            let node = try await repositories.nodes.get(machine.boundNode())
             return node.status.drivers.filter(\.forks).map(\.driver)
         } catch let error as CoveyError where error.code == .notFound {
             return []

@@ -2,12 +2,16 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyStore
 package import GRPCCore
+internal import SwiftProtobuf
 
 extension VirtualMachineService {
     package func rename(
         request: Covey_V1_RenameVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
+        if let known = try await ifFound({ try await self.machine(request.tenant, request.name) }) {
+            try await context.preferNode(of: known)
+        }
         // By the name as it was written: a repeat comes when that is nobody's, or another's.
         let machine = try await context.repositories.machines.rename(
             try Tenant(named: request.tenant), request.name, to: request.newName,
@@ -22,7 +26,7 @@ extension VirtualMachineService {
         request: Covey_V1_ListPortsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListPortsResponse {
         let machine = try await machine(request.tenant, request.name)
-        let node = machine.status.node ?? context.settings.node
+        let node = try machine.boundNode()
         let ports = try await context.bounded("listing the ports of vm \(machine.metadata.name)") { gateway in
             try await gateway.listeningPorts(on: node, of: machine)
         }
@@ -57,11 +61,21 @@ extension VirtualMachineService {
     }
 
     private func use(_ machine: VirtualMachine) async throws -> MachineUse {
-        let node = machine.status.node ?? context.settings.node
         var use = MachineUse(id: machine.metadata.id, name: machine.metadata.name)
         do {
-            use.figures = try await context.bounded("reading the stats of vm \(machine.metadata.name)") { gateway in
-                try await gateway.figures(on: node, of: machine)
+            do {
+                use.figures = try await context.bounded("reading the stats of vm \(machine.metadata.name)") { gateway in
+                    try await gateway.figures(on: machine.boundNode(), of: machine)
+                }
+            } catch let other as OnOtherNode {
+                let request = Covey_V1_GetFiguresRequest.with {
+                    ($0.tenant, $0.names) = (machine.metadata.tenant, ["\(machine.metadata.id)"])
+                }
+                let answer = try await context.call(other) {
+                    try await Covey_V1_VirtualMachines.Client(wrapping: $0).getFigures(
+                        request, options: PeerPool.options)
+                }
+                if let item = answer.items.first { use = try MachineUse(item) }
             }
         } catch let error as CoveyError where error.code != .cancelled {
             use.error = error

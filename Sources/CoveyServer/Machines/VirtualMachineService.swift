@@ -16,24 +16,32 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let tenant = try Tenant(named: request.tenant)
         let requestID = context.requestID(request.requestID)
         let wish = try MachineRequest(request)
-        let resolution = MachineResolution(context, dryRun: request.dryRun)
-        let spec = try await resolution.resolve(wish, tenant: tenant, requestID: requestID)
+        let routing = try await MachineRouting(context, wish)
+        var spec = try await MachineResolution(context, dryRun: request.dryRun)
+            .resolve(wish, routing, tenant: tenant, requestID: requestID)
+        routing.pin(&spec)
+        try await routing.checkVolumes(of: spec)
         let name = try wish.name ?? MachineResolution.name(image: wish.image, requestID: requestID)
         if request.dryRun {
             let planned = try await context.repositories.machines.plan(
-                tenant, name: name, labels: wish.labels, spec: spec, node: context.settings.node, ttl: wish.ttl)
-            return mutation(planned, nil)
+                tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce, ttl: wish.ttl)
+            var answer = mutation(planned, nil)
+            if routing.boundAtOnce == nil {
+                answer.nodes = try await context.verdicts(on: planned).map { Covey_V1_NodeVerdict($0) }
+            }
+            return answer
         }
         let made = try await context.repositories.machines.create(
-            tenant, name: name, labels: wish.labels, spec: spec, node: context.settings.node,
+            tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce,
             ttl: wish.ttl, requestID: requestID)
-        return mutation(made.machine, made.operation)
+        return mutation(
+            made.machine.status.node == nil ? try await routing.decided(made.machine) : made.machine, made.operation)
     }
 
     package func get(
         request: Covey_V1_GetVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachine {
-        Covey_V1_VirtualMachine(try await machine(request.tenant, request.name))
+        Covey_V1_VirtualMachine(try await context.shown([try await machine(request.tenant, request.name)])[0])
     }
 
     package func list(
@@ -43,7 +51,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             try Tenant(named: request.tenant), labels: request.labels)
         let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListVirtualMachinesResponse()
-        response.items = page.items.map { Covey_V1_VirtualMachine($0) }
+        response.items = try await context.shown(page.items).map { Covey_V1_VirtualMachine($0) }
         response.nextPageToken = page.next
         return response
     }
@@ -87,7 +95,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let signal = request.signal
         guard (1...64).contains(signal) else { throw CoveyError(.invalid, "unknown signal \(signal)") }
         let machine = try await machine(request.tenant, request.name)
-        let node = machine.status.node ?? context.settings.node
+        let node = try machine.boundNode()
         try await context.bounded("sending signal \(signal) to vm \(machine.metadata.name)") { gateway in
             try await gateway.signal(on: node, machine, exec: ExecRecord.main, signal: signal)
         }

@@ -36,7 +36,7 @@ package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol {
             }
             return [UInt8](bytes)
         }
-        let node = machine.status.node ?? context.settings.node
+        let node = try machine.boundNode()
         try await context.gateway.console(on: node, machine, query, input: input) { output in
             try await response.write(Covey_V1_ConsoleResponse(output))
         }

@@ -32,7 +32,7 @@ package struct ShellService: Covey_V1_Shells.SimpleServiceProtocol {
             return try ExecInput(input)
         }
         try await context.gateway.shell(
-            on: machines.node(of: machine), machine, allowed, id: context.requestID(""), input: input
+            on: machine.boundNode(), machine, allowed, id: context.requestID(""), input: input
         ) { output in
             try await response.write(Covey_V1_ExecResponse(output))
         }

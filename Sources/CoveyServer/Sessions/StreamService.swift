@@ -21,7 +21,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
         let wish = PackWish(
             path: request.path, user: request.user.isEmpty ? nil : request.user, followsLink: request.followLink,
             isExact: request.exact)
-        try await context.gateway.stream(on: machines.node(of: machine), machine, .pack(wish), input: { nil }) {
+        try await context.gateway.stream(on: machine.boundNode(), machine, .pack(wish), input: { nil }) {
             piece in
             var message = Covey_V1_PackResponse()
             switch piece {
@@ -53,7 +53,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
         let input = reader.data(of: "an unpack stream") { message in
             if case .data(let data) = message.request { data } else { nil }
         }
-        try await context.gateway.stream(on: machines.node(of: machine), machine, .unpack(wish), input: input) {
+        try await context.gateway.stream(on: machine.boundNode(), machine, .unpack(wish), input: input) {
             piece in
             guard case .note(let note) = piece else { return }
             var message = Covey_V1_UnpackResponse()
@@ -75,7 +75,7 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
         let input = reader.data(of: "a dial stream") { message in
             if case .data(let data) = message.request { data } else { nil }
         }
-        try await context.gateway.stream(on: machines.node(of: machine), machine, .dial(endpoint), input: input) {
+        try await context.gateway.stream(on: machine.boundNode(), machine, .dial(endpoint), input: input) {
             piece in
             var message = Covey_V1_DialResponse()
             switch piece {

@@ -29,11 +29,7 @@ extension SnapshotService {
         // Before gigabytes are sent.
         if header.hasName { try await context.repositories.snapshots.checkFree(tenant, header.name) }
         let (node, gateway) = (context.settings.node, context.gateway)
-        let spool = try await context.bounded("opening a file on the node") { gateway in
-            try await gateway.openSpool(on: node, name: "the snapshot")
-        }
-        let made: (snapshot: Snapshot, obstacle: CoveyError?)
-        do {
+        let made = try await context.withSpool("the snapshot") { spool in
             while let message = try await reader.next() {
                 guard case .data(let data) = message.request else {
                     throw CoveyError(.invalid, "expected a data message in a snapshot stream")
@@ -44,27 +40,25 @@ extension SnapshotService {
             let snapshot = try await arrival(
                 manifest, name: header.hasName ? header.name : nil, tenant,
                 requestID: context.requestID(header.requestID))
-            made = try await gateway.importSnapshot(on: node, snapshot, from: spool)
-        } catch {
-            do { try await discard(spool) } catch let second {
-                throw CoveyError.wrapping(error).with(context: CoveyError.wrapping(second).message)
-            }
-            throw error
+            return try await gateway.importSnapshot(on: node, snapshot, from: spool)
         }
-        try await discard(spool)
         var answer = Covey_V1_ImportSnapshotResponse()
         answer.snapshot = Covey_V1_Snapshot(made.snapshot)
         if let obstacle = made.obstacle { answer.obstacle = Covey_V1_Error(obstacle) }
         return answer
     }
 
-    /// Removes what was sent, also for a caller who has left.
-    private func discard(_ spool: SpoolToken) async throws {
-        try await Task { [context, node = context.settings.node] in
-            try await context.bounded("removing a file on the node") { gateway in
-                try await gateway.discardSpool(on: node, spool)
-            }
-        }.value
+    package func replicate(
+        request: Covey_V1_ReplicateSnapshotRequest, response: RPCWriter<Covey_V1_ReplicateSnapshotResponse>,
+        context call: ServerContext
+    ) async throws {
+        let replication = SnapshotReplication(
+            context: context, original: try await snapshot(request.tenant, request.name))
+        let there = try await replication.ensure(on: try await context.repositories.nodes.get(named: request.node)) {
+            bytes in
+            try await response.write(.with { $0.bytes = bytes })
+        }
+        try await response.write(.with { $0.snapshot = Covey_V1_Snapshot(there) })
     }
 
     /// What a file's snapshot is to be here, with the tenant's own image, kernel and volumes. Errors: why it cannot be.
@@ -114,7 +108,7 @@ extension SnapshotService {
     /// The image that machines are of which begin with it: the same, or what has its name. Their disks need nothing of it, but
     /// it says what their programs get.
     private func image(of manifest: SnapshotManifest, _ tenant: Tenant, requestID: String) async throws -> Image {
-        let node = context.settings.node
+        let node = context.peers == nil ? context.settings.node : nil
         let same = try await context.repositories.images.list(tenant).items.first { image in
             image.status.state == .ready && image.isObtainable(on: node)
                 && image.status.digest != nil && image.status.digest == manifest.imageDigest
@@ -137,7 +131,7 @@ extension SnapshotService {
     }
 
     private func kernel(of manifest: SnapshotManifest, _ tenant: Tenant) async throws -> Kernel {
-        let node = context.settings.node
+        let node = context.peers == nil ? context.settings.node : nil
         let usable = try await context.repositories.kernels.list(tenant).items.filter {
             $0.status.state == .ready && $0.isObtainable(on: node)
         }

@@ -45,13 +45,18 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         request: Covey_V1_DeleteSnapshotRequest, context call: ServerContext
     ) async throws -> Covey_V1_SnapshotMutation {
         let snapshot = try await snapshot(request.tenant, request.name)
-        if let pool = try await context.repositories.pools.list().items.first(where: {
-            $0.spec.snapshot == snapshot.metadata.id
-        }) {
+        let replicas = try await SnapshotReplication(context: context, original: snapshot).replicas()
+        let all = ([snapshot] + replicas).map(\.metadata.id)
+        if let pool = try await context.repositories.pools.list().items.first(where: { all.contains($0.spec.snapshot) })
+        {
             throw CoveyError(
                 .conflict, "pool \(pool.metadata.name) uses snapshot \(snapshot.metadata.name)",
                 remedy: "covey pool rm \(pool.metadata.name)",
                 resource: ResourceReference("snapshot", snapshot.metadata.name))
+        }
+        for replica in replicas where !replica.spec.deleting {
+            _ = try await context.repositories.snapshots.requestRemoval(
+                replica.metadata.id, node: context.settings.node, requestID: context.requestID(""))
         }
         let changed = try await context.repositories.snapshots.requestRemoval(
             snapshot.metadata.id, node: context.settings.node, requestID: context.requestID(request.requestID))

@@ -72,4 +72,16 @@ extension Store {
             try await group.next()
         }
     }
+
+    /// The same for several prefixes.
+    func changed(_ prefixes: [StoreKey], after revision: Revision, until time: Duration, clock: StoreClock) async throws
+    {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for prefix in prefixes {
+                group.addTask { try await changed(prefix, after: revision, until: time, clock: clock) }
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
 }

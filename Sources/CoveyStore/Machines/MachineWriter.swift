@@ -2,8 +2,8 @@ package import CoveyModel
 
 /// Writes everything that a node stores about one VM.
 ///
-/// Each transaction compares that the VM is still bound to the node. If it is not, nothing is written and the call
-/// throws ``MachineRebound``. Events are part of the transaction that causes them.
+/// Each transaction compares the node's epoch, and that the VM is still bound to the node. Otherwise it writes nothing
+/// and throws ``MachineRebound``. Events are part of the transaction that causes them.
 package struct MachineWriter: Sendable {
     private let id: MachineID
     private let node: NodeID
@@ -14,9 +14,8 @@ package struct MachineWriter: Sendable {
         self.id = id
         self.node = node
         unfenced = core
-        var fenced = core
-        fenced.store = BoundStore(base: core.store, machine: id, node: node)
-        self.core = fenced
+        let fence = BindingFence(store: core.store, machine: id, node: node, epoch: core.epochs.compare(node))
+        self.core = core.intercepting { try await fence.transact($0) }
     }
 
     /// Operations, fenced by this VM's binding.
@@ -50,6 +49,18 @@ package struct MachineWriter: Sendable {
     package func updateSpec(_ change: @Sendable (inout MachineSpec) throws -> Void) async throws {
         _ = try await Machines(core).updateSpec(id, change: change)
     }
+
+    /// Reserves the CPUs and memory for a start. If the node lacks them or the VM was preempted, it queues the VM for the
+    /// placement controller and returns false.
+    package func reserve() async throws -> Bool { try await Reservations(core: core).admit(id, on: node) }
+
+    /// Brings the reservation in line with the spec, and releases CPUs and memory if `isAtRest` says so.
+    package func updateReservation(isAtRest: @Sendable (VirtualMachine) -> Bool) async throws {
+        try await Reservations(core: core).update(id, on: node, isAtRest: isAtRest)
+    }
+
+    /// Tells the other nodes the VM's name and addresses.
+    package func publish(_ endpoint: Endpoint) async throws { try await Endpoints(core: core).publish(endpoint) }
 
     /// Creates a copy of this VM on the same node; idempotent for one request and name.
     package func createCopy(

@@ -93,10 +93,7 @@ extension Machines {
             if dryRun { return Changed(before: before, machine: loaded.resource) }
             let value = try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value)
             draft.replace(loaded.specEntry, value)
-            if let node = loaded.record.node {
-                let binding = BindingRecord(tenant: tenant, generation: loaded.record.generation)
-                draft.put(KeySpace.binding(node, id), try BindingRecord.format.encode(binding))
-            }
+            try table.wake(loaded, &draft)
             var operation: Operation?
             if var request = repeatable {
                 operation = kind.map {

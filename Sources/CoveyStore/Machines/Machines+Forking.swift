@@ -29,6 +29,7 @@ extension Machines {
                 return (first.resource, first.operation)
             }
             try loaded.resource.checkFork(drivers: drivers)
+            _ = try loaded.resource.boundNode()
             let source = loaded.record.name
             let taken = try await self.names(tenant, beginningWith: names.stem(of: source))
             let chosen = try names.names(of: source, taken: taken)
@@ -65,6 +66,8 @@ extension Machines {
                     "node \(node) has \(used) of at most \(Machines.slotsPerNode) VMs, and cannot take \(count) more",
                     remedy: "request fewer copies, or remove unused VMs")
             }
+            let copies = repeatElement(Resources(source.record.spec, isRunning: true), count: count).reduce(.zero, +)
+            _ = try await Reservations(core: core).check(copies, on: node)
         }
         let metadata = source.record.metadata(.zero)
         for (index, attachment) in source.record.spec.networks.enumerated() {

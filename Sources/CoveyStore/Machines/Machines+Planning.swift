@@ -8,24 +8,26 @@ extension Machines {
     ///
     /// - Throws: ``ErrorCode/conflict``, ``ErrorCode/invalid`` and ``ErrorCode/exhausted`` as the creation does.
     package func plan(
-        _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID,
+        _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID?,
         ttl: Duration? = nil
     ) async throws -> VirtualMachine {
         let machine = try make(tenant, name, labels, spec, node, ttl)
         let holder = try await core.store.get(KeySpace.name(.machine, machine.metadata.tenant, name))
         guard holder == nil else { throw table.nameTaken(name) }
-        let used = try await core.store.list(KeySpace.uids(node)).entries.count
-        guard used < Machines.slotsPerNode else { throw Machines.full(node) }
         var claimant = machine
         claimant.spec.networks.removeAll { $0.networkID == nil }
         var draft = Draft()
         try await claim(for: &claimant, on: node, &draft)
+        guard let node else { return machine }
+        let used = try await core.store.list(KeySpace.uids(node)).entries.count
+        guard used < Machines.slotsPerNode else { throw Machines.full(node) }
+        try await PortClaims(core).change([], to: spec.ports, of: machine.metadata.id, on: node, &draft)
         return machine
     }
 
     /// A new machine, before it has anything. Errors: ``ErrorCode/invalid`` for a bad name.
     func make(
-        _ tenant: Tenant, _ name: String, _ labels: [String: String], _ spec: MachineSpec, _ node: NodeID,
+        _ tenant: Tenant, _ name: String, _ labels: [String: String], _ spec: MachineSpec, _ node: NodeID?,
         _ ttl: Duration?
     ) throws(CoveyError) -> VirtualMachine {
         try Names.checkLabel(name, kind: "vm")
@@ -39,9 +41,9 @@ extension Machines {
         return VirtualMachine(metadata: metadata, spec: spec, status: status)
     }
 
-    /// Adds what a new machine needs of others: its image, its source, volumes, addresses and ports. Completes it with
+    /// Adds what a new machine needs of others: its image, its source, volumes and addresses. Completes it with
     /// what it gets.
-    func claim(for machine: inout VirtualMachine, on node: NodeID, _ draft: inout Draft) async throws {
+    func claim(for machine: inout VirtualMachine, on node: NodeID?, _ draft: inout Draft) async throws {
         let metadata = machine.metadata
         if let image = machine.spec.imageID { try await Images(core).expectKept(image, &draft) }
         if let source = machine.spec.source {
@@ -53,7 +55,6 @@ extension Machines {
             try await Volumes(core).give(mount, to: metadata.id, name: metadata.name, node: node, &draft)
         }
         try await Addresses(core).change([], to: &machine.spec.networks, of: metadata, &draft)
-        try await PortClaims(core).change([], to: machine.spec.ports, of: metadata.id, on: node, &draft)
         machine.status.show(machine.spec)
     }
 }

@@ -6,23 +6,24 @@ package import CoveyModel
 /// stands now. ``ErrorCode/outcomeUnknown`` is resolved in here by reading back, and thrown only where that fails too.
 package struct Machines: Sendable {
     /// So many machines fit on a node: each has a uid slot of its own.
-    package static let slotsPerNode = 4096
+    package static let slotsPerNode = Node.machineLimit
 
     let core: RepositoryCore
     var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
-    /// Makes a machine bound to a node, with its name, its uid slot and its operation, in one transaction.
+    /// Creates a VM with its name and its operation, in one transaction.
     ///
     /// - Parameters:
+    ///   - node: Binds it to this node in the same transaction; nil queues it for the placement controller.
     ///   - ttl: How long after it was made it is deleted; nil is never.
     ///   - requestID: The caller's request id; a repeat with the same content returns the first result.
     /// - Throws: ``ErrorCode/conflict`` where the name is taken, the request id was used for something else, or the
     ///   image is being deleted, an address or a port is taken;
-    ///   ``ErrorCode/invalid`` for a bad name; ``ErrorCode/exhausted`` where the node has no uid slot left.
+    ///   ``ErrorCode/invalid`` for a bad name; ``ErrorCode/exhausted`` if the node has no uid slot or capacity left.
     package func create(
-        _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID,
+        _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID?,
         ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         let machine = try make(tenant, name, labels, spec, node, ttl)
@@ -30,6 +31,8 @@ package struct Machines: Sendable {
         var asked = spec
         asked.imageID = nil
         asked.kernelID = nil
+        asked.placement?.nodeID = nil
+        asked.placement = asked.placement?.unlessDefault
         for index in asked.volumes.indices { asked.volumes[index].volumeID = nil }
         for index in asked.networks.indices { asked.networks[index].networkID = nil }
         // Counted from 1970, so that it says how long and not until when.
@@ -40,11 +43,8 @@ package struct Machines: Sendable {
             ?? core.digest(kind, name, labels, asked)
         do {
             return try await create(machine, node, requestID, kind, digest)
-        } catch let error as CoveyError
-            where spec.imageID != nil || spec.source != nil || !spec.volumes.isEmpty || !spec.networks.isEmpty
-            || !spec.ports.isEmpty
-        {
-            // The machine that has the volume, the address or the port may be the one that this request made before;
+        } catch let error as CoveyError {
+            // The VM that has the volume, address, port or capacity may be the one that this request created before;
             // its image may be gone.
             guard let first = try await table.earlier(error, tenant, requestID: requestID, digest: digest) else {
                 throw error
@@ -54,20 +54,21 @@ package struct Machines: Sendable {
     }
 
     private func create(
-        _ machine: VirtualMachine, _ node: NodeID, _ requestID: String, _ kind: OperationKind, _ digest: String
+        _ machine: VirtualMachine, _ node: NodeID?, _ requestID: String, _ kind: OperationKind, _ digest: String
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         let metadata = machine.metadata
         var tries = 0
         let made = try await table.create(
             machine, node: node, bound: true, requestID: requestID, kind: kind, digest: digest
         ) { draft, machine in
-            if tries > 0 { core.slots.forget(node) }
-            tries += 1
-            let slot = try await reserveSlot(node)
-            draft.create(KeySpace.uid(node, slot), Array(metadata.id.description.utf8))
-            let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
-            draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
+            var slot: Int?
             try await claim(for: &machine, on: node, &draft)
+            if let node {
+                slot = try await bind(machine, to: node, isRetry: tries > 0, &draft)
+            } else {
+                draft.put(KeySpace.pending(metadata.id), Array(metadata.tenant.utf8))
+            }
+            tries += 1
             try await Events(core: core).add(
                 [Happening(.created, "created from \(machine.spec.image)")],
                 about: ResourceReference("vm", metadata.name), metadata.id.description, tenant: metadata.tenant,
@@ -75,6 +76,30 @@ package struct Machines: Sendable {
             return slot
         }
         return (made.resource, made.operation)
+    }
+
+    /// Adds what a VM holds on its node: the binding, a uid slot, host ports and capacity. Returns the slot.
+    func bind(_ machine: VirtualMachine, to node: NodeID, isRetry: Bool, _ draft: inout Draft) async throws -> Int {
+        let metadata = machine.metadata
+        try await PortClaims(core).change([], to: machine.spec.ports, of: metadata.id, on: node, &draft)
+        try await Reservations(core: core).add(
+            Reservation(machine, isRunning: machine.spec.wanted != .stopped), on: node, &draft)
+        if isRetry { core.slots.forget(node) }
+        let slot = try await reserveSlot(node)
+        draft.create(KeySpace.uid(node, slot), Array(metadata.id.description.utf8))
+        let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
+        draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
+        return slot
+    }
+
+    /// Adds the release of all that ``bind(_:to:isRetry:_:)`` took.
+    func unbind(_ loaded: Loaded<VirtualMachine>, from node: NodeID, _ draft: inout Draft) async throws {
+        let id = loaded.record.id
+        try await PortClaims(core).change(loaded.record.spec.ports, to: [], of: id, on: node, &draft)
+        draft.delete(KeySpace.reservation(node, id))
+        draft.delete(KeySpace.endpoint(id))
+        draft.delete(KeySpace.binding(node, id))
+        if let slot = loaded.record.uidSlot { draft.delete(KeySpace.uid(node, slot)) }
     }
 
     /// A change as it is carried out now.
@@ -158,8 +183,9 @@ package struct Machines: Sendable {
             let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
             for network in networks { try await addresses.release(network, of: id, &draft) }
             try await addresses.clean(networks, &draft)
+            draft.delete(KeySpace.pending(id))
             guard let node = loaded.record.node else { return }
-            try await PortClaims(core).change(loaded.record.spec.ports, to: [], of: id, on: node, &draft)
+            try await unbind(loaded, from: node, &draft)
             let runs = try await core.store.list(KeySpace.runs(node, id)).entries
             for entry in runs {
                 let run = try table.read(entry) { try Run.format.decode($0) }
@@ -171,8 +197,6 @@ package struct Machines: Sendable {
                 _ = try await core.store.transact(Transaction(success: [.delete(entry.key)]))
             }
             for entry in rest { draft.delete(entry.key) }
-            draft.delete(KeySpace.binding(node, id))
-            if let slot = loaded.record.uidSlot { draft.delete(KeySpace.uid(node, slot)) }
         }
     }
 
@@ -187,6 +211,11 @@ package struct Machines: Sendable {
                 }
             })
         return ChangeStream { try await follower.next() }
+    }
+
+    /// One VM and its changes. A listing is empty if the VM does not exist.
+    package func watch(_ machine: Metadata<VirtualMachine>) -> ChangeStream<VirtualMachine> {
+        table.watch(one: machine)
     }
 
     /// The machines of a tenant, or of all (nil): changes of what is wanted and of what was seen.

@@ -4,14 +4,48 @@ package import CoveyModel
 package struct Nodes: Sendable {
     let core: RepositoryCore
 
-    /// Stores a node's facts, in place of those that were there; name and labels too. When it was made stays.
+    /// Stores a node's name and status, and adopts its epoch. A known node keeps its labels, spec and creation time.
     @discardableResult
     package func register(_ node: Node) async throws -> Node {
-        try await write(node.metadata.id) { old in
-            var node = node
-            if let old { node.metadata.createdAt = old.metadata.createdAt }
+        try await adoptEpoch(of: node.metadata.id)
+        return try await write(node.metadata.id) { old in
+            guard var known = old else { return node }
+            (known.metadata.name, known.status) = (node.metadata.name, node.status)
+            return known
+        }
+    }
+
+    /// Changes a node's labels and spec. `change` must be idempotent: it may be called several times.
+    @discardableResult
+    package func update(_ id: NodeID, change: @Sendable (inout Node) throws -> Void) async throws -> Node {
+        try await write(id) { node in
+            guard var node else { throw CoveyError.notFound("node", id.description) }
+            try change(&node)
+            if node.spec.overcommit == Overcommit() { node.spec.overcommit = nil }
             return node
         }
+    }
+
+    /// A node by name or id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
+    package func get(named reference: String) async throws -> Node {
+        let text = try await core.store.get(KeySpace.nodeName(reference))?.text ?? reference
+        guard let id = NodeID(text), let entry = try await core.store.get(KeySpace.node(id)) else {
+            throw CoveyError.notFound("node", reference, remedy: "covey node ls lists them")
+        }
+        return try decode(entry)
+    }
+
+    /// Whether the nodes are a cluster, in which VMs are scheduled across them.
+    package func isCluster() async throws -> Bool { try await core.store.get(KeySpace.cluster) != nil }
+
+    /// Makes the nodes a cluster, and raises the store's format so that older daemons refuse it; idempotent.
+    package func formCluster(id: String) async throws {
+        let format = try StoreFormat.format.encode(
+            StoreFormat(oldest: StoreFormat.cluster, program: CoveyVersion.current))
+        var draft = Draft()
+        draft.create(KeySpace.cluster, Array(id.utf8))
+        draft.put(KeySpace.format, format)
+        _ = try await core.settle("forming the cluster") { try await core.store.transact(draft.transaction) }
     }
 
     /// Changes a node's facts. `change` has to be idempotent and may be called several times.
@@ -34,6 +68,11 @@ package struct Nodes: Sendable {
         return try decode(entry)
     }
 
+    /// Waits until a node's record or heartbeat appears, changes or disappears after a revision, or until a time.
+    package func waitForChange(after revision: Revision, until time: Duration, clock: StoreClock) async throws {
+        try await core.store.changed([KeySpace.nodes, KeySpace.presences], after: revision, until: time, clock: clock)
+    }
+
     /// All nodes.
     package func list() async throws -> Listing<Node> {
         let (entries, revision) = try await core.store.list(KeySpace.nodes)
@@ -46,13 +85,15 @@ package struct Nodes: Sendable {
         return listing
     }
 
-    private func decode(_ entry: StoreEntry) throws -> Node {
+    func decode(_ entry: StoreEntry) throws -> Node {
         do {
             let record = try NodeRecord.format.decode(entry.value)
             let metadata = Metadata<Node>(
                 id: record.id, name: record.name, tenant: record.tenant, labels: record.labels,
                 createdAt: record.createdAt, revision: entry.modRevision.number)
-            return Node(metadata: metadata, status: record.status)
+            var node = Node(metadata: metadata, status: record.status)
+            node.spec = record.spec ?? NodeSpec()
+            return node
         } catch let error as CoveyError { throw error.with(context: entry.key.text) }
     }
 
@@ -65,9 +106,7 @@ package struct Nodes: Sendable {
                 node.metadata.revision = old.metadata.revision
                 if node == old { return old }
             }
-            let record = NodeRecord(
-                id: id, name: node.metadata.name, tenant: node.metadata.tenant, labels: node.metadata.labels,
-                createdAt: node.metadata.createdAt, status: node.status)
+            let record = NodeRecord(node)
             var draft = Draft()
             if let entry {
                 draft.replace(entry, try NodeRecord.format.encode(record, over: entry.value))
@@ -82,5 +121,14 @@ package struct Nodes: Sendable {
             node.metadata.revision = result.revision.number
             return node
         }
+    }
+}
+
+extension NodeRecord {
+    init(_ node: Node) {
+        let metadata = node.metadata
+        self.init(
+            id: metadata.id, name: metadata.name, tenant: metadata.tenant, labels: metadata.labels,
+            createdAt: metadata.createdAt, spec: node.spec == NodeSpec() ? nil : node.spec, status: node.status)
     }
 }

@@ -67,6 +67,7 @@ package struct Operations: Sendable {
             draft.expect(loaded.statusEntry)
             draft.replace(
                 loaded.specEntry, try Operation.specFormat.encode(loaded.record, over: loaded.specEntry.value))
+            draft.put(KeySpace.operation(loaded.record.spec, id), Array(loaded.record.tenant.utf8))
             let result = try await core.store.transact(draft.transaction)
             return result.succeeded ? loaded.resource.at(result.revision) : nil
         }
@@ -102,6 +103,44 @@ package struct Operations: Sendable {
 
     /// The operations of a tenant, or of all (nil), and their changes.
     package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Operation> { table.watch(tenant) }
+
+    /// One operation and its changes. A listing is empty if it does not exist.
+    package func watch(_ operation: Metadata<Operation>) -> ChangeStream<Operation> { table.watch(one: operation) }
+
+    /// The unfinished operations of a node: when they are created, cancelled and finished.
+    package func watch(node: NodeID) -> ChangeStream<Operation> {
+        let follower = Follower<Operation>(
+            store: core.store, prefix: KeySpace.operations(node),
+            list: {
+                let (found, revision) = try await indexed(KeySpace.operations(node))
+                return Listing(items: found.map(\.resource), setAside: [], revision: revision)
+            }, identify: { OperationID(KeySpace.last($0)) }, read: { try await get($0) })
+        return ChangeStream { try await follower.next() }
+    }
+
+    /// The operations that the keys below a prefix name, oldest first for each target. Unreadable ones are left out.
+    func indexed(_ prefix: StoreKey) async throws -> (operations: [Loaded<Operation>], revision: Revision) {
+        let (entries, revision) = try await core.store.list(prefix)
+        var found: [Loaded<Operation>] = []
+        for entry in entries {
+            guard let id = OperationID(KeySpace.last(entry.key)) else { continue }
+            do { found.append(try await table.load(entry.text, id).loaded) } catch let error as CoveyError
+                where error.code == .notFound || error.code == .corrupt
+            { continue }
+        }
+        return (found, revision)
+    }
+
+    /// Adds the handover of an unfinished operation to a node, or to the placement controller (nil).
+    func move(_ operation: Loaded<Operation>, to node: NodeID?, _ draft: inout Draft) throws {
+        var record = operation.record
+        draft.delete(KeySpace.operation(record.spec, record.id))
+        record.spec.node = node
+        record.node = node
+        draft.expect(operation.statusEntry)
+        draft.replace(operation.specEntry, try Operation.specFormat.encode(record, over: operation.specEntry.value))
+        draft.put(KeySpace.operation(record.spec, record.id), Array(record.tenant.utf8))
+    }
 
     /// Forgets the ids of requests without an operation.
     private func pruneRequests(before oldest: Timestamp) async throws {

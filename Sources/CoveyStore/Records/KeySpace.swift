@@ -27,6 +27,10 @@ enum KeySpace {
     static let moved: StoreKey = "meta/moved"
     /// What belongs to one store, and goes into no other.
     static let ofOneStore: Set<StoreKey> = [incarnation, ancestors, filling, moved]
+    /// Exists once `covey cluster init` has run.
+    static let cluster: StoreKey = "meta/cluster"
+    static let joinTokens: StoreKey = "join/"
+    static func joinToken(_ id: String) -> StoreKey { "join/\(escaped(id))" }
     static let nodes: StoreKey = "nodes/"
 
     static func node(_ node: NodeID) -> StoreKey { "nodes/\(node)" }
@@ -39,6 +43,32 @@ enum KeySpace {
 
     static func bindings(_ node: NodeID) -> StoreKey { "node/\(node)/vm/" }
     static func binding(_ node: NodeID, _ machine: MachineID) -> StoreKey { "node/\(node)/vm/\(machine)" }
+
+    /// All keys that belong to a node.
+    static func ofNode(_ node: NodeID) -> StoreKey { "node/\(node)/" }
+    static func epoch(_ node: NodeID) -> StoreKey { "node/\(node)/epoch" }
+
+    static let reservations: StoreKey = "reservation/"
+    static func reservations(_ node: NodeID) -> StoreKey { "reservation/\(node)/" }
+    static func reservation(_ node: NodeID, _ machine: MachineID) -> StoreKey { "reservation/\(node)/\(machine)" }
+    /// The node in a key that ``reservation(_:_:)`` made; nil for another.
+    static func reservingNode(_ key: StoreKey) -> NodeID? {
+        key.text.split(separator: "/").dropFirst().first.flatMap { NodeID(String($0)) }
+    }
+    /// Rewritten whenever a node's reservations grow.
+    static func reserved(_ node: NodeID) -> StoreKey { "node/\(node)/reserved" }
+
+    /// All that waits for the placement controller.
+    static let pending: StoreKey = "pending/"
+    static let pendingMachines: StoreKey = "pending/vm/"
+    static func pending(_ machine: MachineID) -> StoreKey { "pending/vm/\(machine)" }
+
+    /// The unfinished operations of a node, or of the VMs that have none.
+    static func operations(_ node: NodeID?) -> StoreKey { node.map { "node/\($0)/op/" } ?? "pending/op/" }
+    static func operations(_ node: NodeID?, target: String) -> StoreKey { "\(operations(node))\(escaped(target))/" }
+    static func operation(_ spec: OperationSpec, _ id: OperationID) -> StoreKey {
+        "\(operations(spec.node, target: spec.targetID))\(id)"
+    }
 
     static func runs(_ node: NodeID) -> StoreKey { "node/\(node)/run/" }
     static func runs(_ node: NodeID, _ machine: MachineID) -> StoreKey { "node/\(node)/run/\(machine)/" }
@@ -54,6 +84,9 @@ enum KeySpace {
     static func resources(_ kind: ResourceKind, _ tenant: Tenant?) -> StoreKey {
         tenant.map { "\(kind.rawValue)/\($0)/" } ?? "\(kind.rawValue)/"
     }
+    static func resource<R: StoredResource>(_ tenant: String, _ id: Identifier<R>) -> StoreKey {
+        "\(R.kind.rawValue)/\(escaped(tenant))/\(id)/"
+    }
     static func spec<R: StoredResource>(_ tenant: String, _ id: Identifier<R>) -> StoreKey {
         "\(R.kind.rawValue)/\(escaped(tenant))/\(id)/spec"
     }
@@ -64,6 +97,9 @@ enum KeySpace {
     static func name(_ kind: ResourceKind, _ tenant: String, _ name: String) -> StoreKey {
         "name/\(kind.rawValue)/\(escaped(tenant))/\(escaped(name))"
     }
+
+    static let endpoints: StoreKey = "endpoint/"
+    static func endpoint<Subject>(_ machine: Identifier<Subject>) -> StoreKey { "endpoint/\(machine)" }
 
     static let blocks: StoreKey = "networks/blocks"
     static func addresses(_ network: NetworkID) -> StoreKey { "addr/\(network)/" }
@@ -141,7 +177,7 @@ enum KeySpace {
     }
 
     /// Percent escapes for all but letters, digits and `._-+:@`.
-    private static func escaped(_ text: String) -> String {
+    static func escaped(_ text: String) -> String {
         var escaped = ""
         for byte in text.utf8 {
             switch byte {

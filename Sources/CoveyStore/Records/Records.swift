@@ -33,6 +33,8 @@ protocol StoredResource: Sendable {
     static func happenings(_ spec: Spec, from old: Status, to new: Status) -> [Happening]
     /// What events of it are about.
     static func eventTarget(_ record: SpecRecord<Self>) -> (reference: ResourceReference, id: String)
+    /// Index keys that are deleted together with the write of a status.
+    static func obsoleteKeys(_ record: SpecRecord<Self>, _ status: Status) -> [StoreKey]
 
     var metadata: Metadata<Self> { get }
     var spec: Spec { get set }
@@ -43,6 +45,7 @@ protocol StoredResource: Sendable {
 
 extension StoredResource {
     static func happenings(_ spec: Spec, from old: Status, to new: Status) -> [Happening] { [] }
+    static func obsoleteKeys(_ record: SpecRecord<Self>, _ status: Status) -> [StoreKey] { [] }
     static func eventTarget(_ record: SpecRecord<Self>) -> (reference: ResourceReference, id: String) {
         (ResourceReference(kind.rawValue, record.name), record.id.description)
     }
@@ -92,6 +95,9 @@ extension Operation: StoredResource {
     }
     static func eventTarget(_ record: SpecRecord<Operation>) -> (reference: ResourceReference, id: String) {
         (record.spec.target, record.spec.targetID)
+    }
+    static func obsoleteKeys(_ record: SpecRecord<Operation>, _ status: OperationStatus) -> [StoreKey] {
+        status.state.isFinal ? [KeySpace.operation(record.spec, record.id)] : []
     }
 }
 
@@ -161,6 +167,8 @@ struct NodeRecord: Codable, Sendable {
     var tenant: String
     var labels: [String: String]
     var createdAt: Timestamp
+    /// Nil is the defaults.
+    var spec: NodeSpec?
     var status: NodeStatus
 
     static let format = RecordFormat<NodeRecord>("node")
@@ -174,8 +182,16 @@ struct StoreFormat: Codable, Hashable, Sendable {
     var program: String
 
     static let format = RecordFormat<StoreFormat>("meta.format")
-    /// The number that this program knows.
-    static let current = 1
+    /// The format of a new store.
+    static let initial = 1
+    /// The format of a cluster, in which every daemon must keep reservations and operation keys.
+    static let cluster = 2
+    /// The newest format that this version reads.
+    static let current = cluster
+}
+
+extension Reservation {
+    static let format = RecordFormat<Reservation>("reservation")
 }
 
 extension Run {

@@ -16,6 +16,8 @@ package struct Repositories: Sendable {
     package let pools: Pools
     /// Networks.
     package let networks: Networks
+    /// Where the VMs of a cluster are on their networks.
+    package let endpoints: Endpoints
     /// Operations.
     package let operations: Operations
     /// Events: what happened.
@@ -24,6 +26,10 @@ package struct Repositories: Sendable {
     package let nodes: Nodes
     /// Runs of machines: intents and tombstones.
     package let runs: Runs
+    /// The queue of VMs that wait for a node or for capacity.
+    package let placements: Placements
+    /// Tokens with which nodes join.
+    package let joinTokens: JoinTokens
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
@@ -40,7 +46,15 @@ package struct Repositories: Sendable {
         nodes = Nodes(core: core)
         events = Events(core: core)
         runs = Runs(core)
+        endpoints = Endpoints(core: core)
+        joinTokens = JoinTokens(core: core)
+        placements = Placements(core: core)
         store = core.store
+    }
+
+    /// The same records, written only while a leader is in office.
+    package func fenced(by leadership: Leadership) -> Repositories {
+        Repositories(machines.core.intercepting { try await leadership.transact($0) })
     }
 
     /// Opens the records of a store, and marks an empty one with this program's format.
@@ -71,7 +85,7 @@ package struct Repositories: Sendable {
                 }
                 return ()
             }
-            let format = StoreFormat(oldest: StoreFormat.current, program: CoveyVersion.current)
+            let format = StoreFormat(oldest: StoreFormat.initial, program: CoveyVersion.current)
             var draft = Draft()
             draft.create(KeySpace.format, try StoreFormat.format.encode(format))
             return try await store.transact(draft.transaction).succeeded ? () : nil

@@ -13,9 +13,18 @@ struct RepositoryCore: Sendable {
     let pause: @Sendable (_ attempt: Int) async throws -> Void
     /// The uid slots that calls of this process are about to take.
     let slots = SlotReservations()
+    /// The epoch at which this process registered each node.
+    let epochs = NodeEpochs()
 
     private static let attempts = 32
     private static let unknownOutcomes = 5
+
+    /// A copy whose writing transactions go through `write`.
+    func intercepting(_ write: @escaping @Sendable (Transaction) async throws -> TransactionResult) -> RepositoryCore {
+        var copy = self
+        copy.store = FencedStore(base: store, write: write)
+        return copy
+    }
 
     /// Repeats an attempt until it has a result: a lost compare answers nil, and an unknown outcome is followed by
     /// another attempt, which reads first what became of the one before.

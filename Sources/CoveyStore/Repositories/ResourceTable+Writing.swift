@@ -36,6 +36,7 @@ extension ResourceTable {
         if let operation = request.operation {
             try ResourceTable<Operation>(core: core).add(
                 operation, node: operation.spec.node, uidSlot: nil, to: &draft)
+            draft.put(KeySpace.operation(operation.spec, operation.metadata.id), Array(tenant.utf8))
         }
     }
 
@@ -97,7 +98,7 @@ extension ResourceTable {
     ///   - extend: Adds the keys of this kind and completes the resource; called anew for each attempt. Returns the uid
     ///     slot.
     func create(
-        _ resource: Resource, node: NodeID, bound: Bool, requestID: String, kind: OperationKind, digest: String,
+        _ resource: Resource, node: NodeID?, bound: Bool, requestID: String, kind: OperationKind, digest: String,
         extend: (inout Draft, inout Resource) async throws -> Int?
     ) async throws -> (resource: Resource, operation: Operation) {
         try Request.check(requestID)
@@ -148,13 +149,18 @@ extension ResourceTable {
             var draft = Draft()
             try await also(loaded, &draft)
             if status == loaded.status && draft.operations.isEmpty { return loaded.resource }
-            draft.replace(
-                loaded.statusEntry, try Resource.statusFormat.encode(status, over: loaded.statusEntry.value))
-            try await tell(Resource.happenings(loaded.record.spec, from: loaded.status, to: status), loaded, &draft)
+            for key in Resource.obsoleteKeys(loaded.record, status) { draft.delete(key) }
+            try await replace(loaded, status: status, &draft)
             guard try await core.store.transact(draft.transaction).succeeded else { return nil }
             loaded.status = status
             return loaded.resource
         }
+    }
+
+    /// Adds a changed status and its events.
+    func replace(_ loaded: Loaded<Resource>, status: Resource.Status, _ draft: inout Draft) async throws {
+        draft.replace(loaded.statusEntry, try Resource.statusFormat.encode(status, over: loaded.statusEntry.value))
+        try await tell(Resource.happenings(loaded.record.spec, from: loaded.status, to: status), loaded, &draft)
     }
 
     /// Adds events of a resource.
@@ -286,7 +292,14 @@ extension ResourceTable<VirtualMachine> {
         loaded.record.generation += 1
         draft.replace(
             loaded.specEntry, try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value))
-        guard let node = loaded.record.node else { return }
+        try wake(loaded, &draft)
+    }
+
+    /// Wakes whoever acts on a VM: its node, or the placement controller if it has none.
+    func wake(_ loaded: Loaded<VirtualMachine>, _ draft: inout Draft) throws {
+        guard let node = loaded.record.node else {
+            return draft.put(KeySpace.pending(loaded.record.id), Array(loaded.record.tenant.utf8))
+        }
         let binding = BindingRecord(tenant: loaded.record.tenant, generation: loaded.record.generation)
         draft.put(KeySpace.binding(node, loaded.record.id), try BindingRecord.format.encode(binding))
     }

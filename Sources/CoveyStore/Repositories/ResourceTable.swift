@@ -139,6 +139,19 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
             read: { try await load($0).resource })
         return ChangeStream { try await follower.next() }
     }
+
+    /// One resource and its changes.
+    func watch(one: Metadata<Resource>) -> ChangeStream<Resource> {
+        let follower = Follower<Resource>(
+            store: core.store, prefix: KeySpace.resource(one.tenant, one.id),
+            list: {
+                let keys = [KeySpace.spec(one.tenant, one.id), KeySpace.status(one.tenant, one.id)]
+                let (entries, revision) = try await core.store.get(all: keys)
+                let items = try decode(entries[0], entries[1]).map { [$0.resource] } ?? []
+                return Listing(items: items, setAside: [], revision: revision)
+            }, identify: { _ in one.id }, read: { try await load(one.tenant, $0).loaded.resource })
+        return ChangeStream { try await follower.next() }
+    }
 }
 
 extension [UInt8] {

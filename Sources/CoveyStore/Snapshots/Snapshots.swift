@@ -33,6 +33,7 @@ package struct Snapshots: Sendable {
             }
             let source = loaded.resource
             try source.checkSnapshot(drivers: drivers)
+            _ = try source.boundNode()
             let chosen = try await freeName(name, of: source.metadata.name, tenant)
             // A copy of a running machine has begun with what is no snapshot.
             var parent = source.status.lastSnapshot
@@ -117,6 +118,11 @@ package struct Snapshots: Sendable {
                 return (first.resource, operation)
             }
             try snapshot.resource.checkUsable()
+            if let node = snapshot.status.node, node != loaded.record.node {
+                throw CoveyError(
+                    .conflict, "snapshot \(snapshot.record.name) and vm \(source.name) are on different nodes",
+                    remedy: "restore it as a new VM: covey snapshot restore \(snapshot.record.name) --as NAME")
+            }
             try loaded.resource.checkRestorable()
             try loaded.resource.checkVolumes(of: snapshot.resource, cold: cold)
             loaded.record.spec.origin = MachineOrigin(

@@ -23,7 +23,7 @@ package struct StoreSnapshot: Sendable {
         }
         let format = try meta[2].map { try StoreFormat.format.decode($0.value) }
         header = BackupHeader(
-            version: BackupHeader.current, format: format?.oldest ?? StoreFormat.current,
+            version: BackupHeader.current, format: format?.oldest ?? StoreFormat.initial,
             program: format?.program ?? CoveyVersion.current, incarnation: incarnation.text,
             ancestors: meta[1].map { $0.text.split(separator: "\n").map(String.init) } ?? [],
             revision: first.revision.number, node: node, instance: instance)

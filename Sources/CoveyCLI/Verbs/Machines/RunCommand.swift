@@ -85,13 +85,14 @@ struct RunCommand: Verb {
             let wish = try await MissingVolumes(dryRun: dryRun, quiet: global.quiet).create(for: request, client)
             guard dryRun || detach || machine.noStart else {
                 let made = try await client.createMachine(wish)
+                sayIfPending(made.subject)
                 return try await follow(client, made.subject, made.operation)
             }
             return try await makeEach { name in
                 try await client.createMachine(try await one(wish, of: name), dryRun: dryRun)
             } finish: { made in
                 if dryRun {
-                    try PlannedMachine(made.subject).show(global)
+                    try PlannedMachine(made.subject, nodes: made.nodes).show(global)
                 } else {
                     try await finishDetached(client, made)
                 }
@@ -104,8 +105,14 @@ struct RunCommand: Verb {
     /// What programs learn of the terminal that they have.
     static var terminalEnvironment: [String: String] { ProcessEnvironment["TERM"].map { ["TERM": $0] } ?? [:] }
 
+    private func sayIfPending(_ machine: VirtualMachine) {
+        guard let waiting = machine.status.unscheduled, !global.quiet else { return }
+        Standard.error("covey: vm \(machine.metadata.name) is pending: \(waiting.message)\n")
+    }
+
     private func finishDetached(_ client: CoveyClient, _ made: Mutation<VirtualMachine>) async throws {
         let name = made.subject.metadata.name
+        sayIfPending(made.subject)
         try await CreateWait(goal: machine.wait ?? .created, limit: machine.timeout?.duration, quiet: global.quiet)
             .wait(client, made)
         let now = machine.wait == nil ? made.subject : try await client.machine(name)

@@ -43,7 +43,8 @@ struct VMCreateCommand: Verb {
                 request.program = try await process.program(command, image: found, client: client)
             }
             if dryRun {
-                try PlannedMachine(try await client.createMachine(request, dryRun: true).subject).show(global)
+                let planned = try await client.createMachine(request, dryRun: true)
+                try PlannedMachine(planned.subject, nodes: planned.nodes).show(global)
                 return 0
             }
             let made = try await client.createMachine(request)

@@ -57,6 +57,8 @@ struct PoolCreateCommand: Verb {
     @Option(help: "The snapshot.")
     var from: String
 
+    @OptionGroup var place: SnapshotNodeOption
+
     @Option(help: "Number of VMs to keep ready, 0 to \(PoolSpec.largest).")
     var size: Int
 
@@ -68,6 +70,7 @@ struct PoolCreateCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
+            let from = try await place.resolve(from, client, quiet: global.quiet)
             let pool = try await client.createPool(name, from: from, size: size, labels: label.map)
             try global.printed.mutated(pool, name: pool.metadata.name)
             return 0

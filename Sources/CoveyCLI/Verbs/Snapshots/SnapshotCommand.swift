@@ -97,6 +97,8 @@ struct SnapshotRestoreCommand: Verb {
     @Option(help: "Restore into a new VM with this name.")
     var `as`: String?
 
+    @OptionGroup var place: SnapshotNodeOption
+
     @Flag(help: "Boot from the snapshot's disk without restoring memory.")
     var cold = false
 
@@ -106,8 +108,13 @@ struct SnapshotRestoreCommand: Verb {
     @Argument(help: "The snapshot.")
     var snapshot: String
 
+    func validate() throws {
+        if place.node != nil, self.as == nil { throw ValidationError("--node requires --as") }
+    }
+
     func perform() async throws -> Int32 {
         try await global.connect { client in
+            let snapshot = try await place.resolve(snapshot, client, quiet: global.quiet)
             let asked = try await client.restoreSnapshot(snapshot, as: self.as, cold: cold)
             try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
             let machine = try await client.machine(asked.subject.metadata.id.description)

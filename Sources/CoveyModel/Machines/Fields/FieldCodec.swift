@@ -62,6 +62,7 @@ enum Codecs {
         form: .map, decode: { if case .map(let pairs) = $0 { pairs } else { nil } }, encode: { .map($0) })
     static let restart = FieldCodec<RestartPolicy>.text { RestartPolicy(input: $0) }
     static let egress = FieldCodec<EgressChoice>.text { EgressChoice($0) }
+    static let group = FieldCodec<GroupRule>.text { GroupRule(text: $0) }
     static let probe = FieldCodec<Probe.Action>.text { Probe.Action($0) }
     static let tmpfs = FieldCodec<TmpfsMount>.text { $0.hasPrefix("/") ? try? TmpfsMount(text: $0) : nil }
     static let ulimit = FieldCodec<ResourceLimit>.text { try? ResourceLimit(text: $0) }

@@ -2,7 +2,7 @@
 package struct MachineField: Sendable {
     /// Every option, in the order of exports and diffs.
     package static let all: [MachineField] = Array(
-        [resources, storage, networking, process, lifecycle, metadata].joined())
+        [resources, storage, networking, process, lifecycle, placement, metadata].joined())
 
     /// How the result of an update lists a change of the option.
     enum Diff: Sendable {

@@ -244,13 +244,6 @@ extension Operation {
     }
 }
 
-extension OperationKind {
-    /// How an unfinished operation ends when its VM is deleted. A stop has succeeded: with `--rm`, it is the cause.
-    var stateOnceDeleted: OperationState {
-        self == .deleteMachine || self == .stopMachine || self == .killMachine ? .succeeded : .cancelled
-    }
-}
-
 extension MachineSpec {
     mutating func cancelPause() { if wanted == .paused { wanted = .running } }
 

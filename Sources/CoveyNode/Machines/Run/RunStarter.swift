@@ -38,6 +38,7 @@ final class RunStarter {
 
     /// Starts the VM, or undoes the attempt. Returns whether to plan again.
     func start(_ machine: VirtualMachine, _ reason: StartReason) async throws -> Bool {
+        for hook in hooks.admission where try await !hook.admit(machine) { return false }
         let undo = UndoList()
         // Once the VMM may hold the only copy of the restored memory, a failure must not destroy it.
         var isHandedOver = false

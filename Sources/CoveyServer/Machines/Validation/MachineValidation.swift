@@ -76,6 +76,8 @@ package struct MachineValidation: Sendable {
         var mountPoints = spec.volumes.map(\.path) + spec.shares.map(\.path)
         if let scratch = spec.scratch { mountPoints.append(scratch.path) }
         try check(runtime: spec.runtime, taken: mountPoints)
+        try spec.placement?.check()
+        try check(labels: spec.placement?.nodeLabels ?? [:])
         try spec.health?.probe.check()
         if let idle = spec.idleStop { try MachineLife.check(idle, "--idle-stop") }
         if spec.removeWhenStopped, spec.protected {

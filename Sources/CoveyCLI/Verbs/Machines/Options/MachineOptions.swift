@@ -18,6 +18,7 @@ struct MachineOptions: ParsableArguments, Sendable {
     @OptionGroup(title: "Process options") var runtime: Runtime
     @OptionGroup(title: "Lifecycle options") var lifecycle: Lifecycle
     @OptionGroup(title: "Health check options") var health: HealthOptions
+    @OptionGroup(title: "Placement options") var placement: PlacementOptions
 
     /// Reads the first-boot files. `other` is the VM's name if several are created.
     func files(of other: String? = nil) async throws -> [MachineFile] {
@@ -40,6 +41,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         request.environment = try environment.variables()
         try runtime.apply(to: &request)
         try lifecycle.apply(to: &request)
+        request.placement = placement.placement
         try request.setHealth(health.change())
         return request
     }

@@ -19,7 +19,8 @@ struct VMExplainCommand: Verb {
             let filter = EventFilter(machine: machine.metadata.id.description)
             let explanation = MachineExplanation(
                 machine, images: try await client.listImages(), kernels: try await client.listKernels(),
-                operations: try await client.listOperations(), events: try await client.listEvents(filter))
+                operations: try await client.listOperations(), events: try await client.listEvents(filter),
+                nodes: machine.status.unscheduled == nil ? [] : try await client.explainPlacement(of: vm))
             switch global.printed.format {
             case .table: Standard.output(explanation.text)
             case .json, .yaml, .name: try global.printed.object(explanation, name: explanation.name)

@@ -1,0 +1,102 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey node`.
+struct NodeCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "node", abstract: "Inspect nodes, and control which VMs they get.",
+        discussion: "Example: covey node ls",
+        subcommands: [
+            NodeListCommand.self, NodeInspectCommand.self, NodeSetCommand.self, NodeCordonCommand.self,
+            NodeUncordonCommand.self, NodeRemoveCommand.self,
+        ])
+}
+
+/// `covey node ls`.
+struct NodeListCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "ls", abstract: "List nodes.",
+        discussion: """
+            A node is ready if its daemon has sent a recent heartbeat. RESERVED shows what its VMs hold, and its limits.
+
+            Example: covey node ls
+            """, aliases: ["list"])
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let columns: [Column<Node>] = [
+                Column("NAME") { $0.metadata.name },
+                Column("STATE") { $0.stateText },
+                Column("CPUS") { String($0.status.cpus) },
+                Column("MEMORY") { $0.status.memory.rounded },
+                Column("INSTANCE") { "\($0.status.instance)" },
+                Column("VERSION") { $0.status.version },
+                Column("VMS") { $0.status.machines.map { String($0) } ?? "" },
+                Column("RESERVED") { $0.reservedText },
+            ]
+            try global.printed.list(try await client.listNodes(), columns) { $0.metadata.name }
+            return 0
+        }
+    }
+}
+
+/// `covey node inspect`.
+struct NodeInspectCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "inspect", abstract: "Show the details of a node.",
+        discussion: "Example: covey node inspect berlin-1")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The node.")
+    var node: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            let nodes = try await client.listNodes()
+            guard let found = nodes.first(where: { $0.metadata.name == node || "\($0.metadata.id)" == node }) else {
+                throw CoveyError.notFound("node", node, remedy: "covey node ls lists them")
+            }
+            try global.printed.object(found, name: found.metadata.name)
+            return 0
+        }
+    }
+}
+
+/// `covey node rm`.
+struct NodeRemoveCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rm", abstract: "Remove another node from the cluster.",
+        discussion: """
+            The node must have no VMs, volumes or snapshots. Those of a silent node count as gone once their deletion \
+            has been requested. If the node's daemon runs or comes back, it restarts as an empty standalone host.
+
+            Example: covey node rm berlin-3
+            """, aliases: ["remove"])
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The node.")
+    var node: String
+
+    func perform() async throws -> Int32 {
+        try await global.connect { try await $0.removeNode(node) }
+        try global.printed.mutated(["name": node], name: node)
+        return 0
+    }
+}
+
+extension Node {
+    /// `3/16 CPUs, 768M/24G`; a limit is left out if there is none.
+    fileprivate var reservedText: String {
+        guard let reserved = status.reserved else { return "" }
+        let cpus = spec.overcommit?.cpu == nil ? "" : "/\(capacity.cpus)"
+        let memory = spec.overcommit?.memory == nil ? "" : "/\(capacity.memory.rounded)"
+        return "\(reserved.cpus)\(cpus) CPUs, \(reserved.memory.rounded)\(memory)"
+    }
+
+    var stateText: String { (isReady ? "ready" : "silent") + (spec.cordoned ? ",cordoned" : "") }
+}

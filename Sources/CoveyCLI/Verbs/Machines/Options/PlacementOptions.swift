@@ -1,0 +1,31 @@
+internal import ArgumentParser
+internal import CoveyModel
+
+/// Where a VM may run.
+struct PlacementOptions: ParsableArguments, Sendable {
+    @Option(.node) var node: String?
+    @Option(.nodeLabels, note: "Use KEY=VALUE.") var nodeLabel: [KeyValue] = []
+    @Option(.tolerations) var tolerate: [String] = []
+    @Option(.strategy) var strategy: PlacementStrategy?
+    @Option(.spread) var spread: [GroupRule] = []
+    @Option(.colocate) var colocate: [GroupRule] = []
+    @Option(.priority) var priority: Int?
+    @Flag(.preemptible) var preemptible = false
+
+    var placement: Placement {
+        var placement = Placement()
+        placement.node = node
+        placement.nodeLabels = nodeLabel.isEmpty ? nil : nodeLabel.map
+        placement.tolerations = tolerate
+        placement.strategy = strategy
+        placement.spread = spread
+        placement.colocate = colocate
+        placement.priority = priority
+        placement.preemptible = preemptible
+        return placement
+    }
+}
+
+extension GroupRule: ExpressibleByArgument {
+    package init?(argument: String) { self.init(text: argument) }
+}

@@ -1,0 +1,20 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// The node on which a snapshot is used.
+struct SnapshotNodeOption: ParsableArguments {
+    @Option(help: "Use this node instead of the snapshot's. The snapshot is copied there once.")
+    var node: String?
+
+    /// The reference to use for a snapshot, after it has been copied to the node.
+    func resolve(_ snapshot: String, _ client: CoveyClient, quiet: Bool) async throws -> String {
+        guard let node else { return snapshot }
+        let progress = Progress(quiet: quiet)
+        defer { progress.clear() }
+        let there = try await client.replicateSnapshot(snapshot, to: node) {
+            progress.show(activity: "\(snapshot): copying to node \(node)", bytes: $0)
+        }
+        return "\(there.metadata.id)"
+    }
+}

@@ -1,0 +1,70 @@
+internal import CoveyAPI
+package import CoveyModel
+internal import GRPCCore
+internal import SwiftProtobuf
+
+extension CoveyClient {
+    /// A join tries up to five voters, and a removal waits for etcd.
+    private var membershipOptions: CallOptions {
+        var options = options
+        options.timeout = .seconds(120)
+        return options
+    }
+
+    /// Asks the daemon to form a cluster; it restarts.
+    package func initCluster(advertise: String) async throws {
+        _ = try await repeatable {
+            try await cluster.initialize(.with { $0.advertise = advertise }, options: membershipOptions)
+        }
+    }
+
+    /// Asks the daemon to join a cluster; it restarts.
+    package func joinCluster(advertise: String, token: String, peers: [String]) async throws {
+        let request = Covey_V1_JoinClusterRequest.with {
+            ($0.advertise, $0.token, $0.peers) = (advertise, token, peers)
+        }
+        _ = try await repeatable { try await cluster.join(request, options: membershipOptions) }
+    }
+
+    /// Asks the daemon to leave its cluster; it restarts.
+    package func leaveCluster() async throws {
+        _ = try await repeatable { try await cluster.leave(.init(), options: membershipOptions) }
+    }
+
+    /// Removes another node.
+    package func removeNode(_ name: String) async throws {
+        _ = try await repeatable { try await cluster.removeNode(.with { $0.name = name }, options: membershipOptions) }
+    }
+
+    /// The daemon's view of its cluster.
+    package func clusterStatus() async throws -> ClusterStatus {
+        try await repeatable { try ClusterStatus(try await cluster.status(.init(), options: options)) }
+    }
+
+    /// The daemon's tests of the way to the other nodes; empty outside a cluster.
+    package func checkPeers() async throws -> [Finding] {
+        try await once { try await cluster.checkPeers(.init(), options: membershipOptions) }.items.map {
+            Finding($0.check, $0.passed ? .pass : .failure, $0.message, remedy: $0.hasRemedy ? $0.remedy : nil)
+        }
+    }
+
+    /// Creates a join token, with the daemon's defaults for nil. `secret` is what a joining host is given.
+    package func createJoinToken(ttl: Duration?, uses: Int?) async throws -> (token: JoinToken, secret: String) {
+        let request = Covey_V1_CreateJoinTokenRequest.with {
+            if let ttl { $0.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
+            if let uses { $0.uses = Int64(uses) }
+        }
+        let answer = try await repeatable { try await cluster.createToken(request, options: options) }
+        return (try JoinToken(answer.token), answer.secret)
+    }
+
+    /// The join tokens that can still be used.
+    package func listJoinTokens() async throws -> [JoinToken] {
+        try await repeatable { try await cluster.listTokens(.init(), options: options).items.map { try JoinToken($0) } }
+    }
+
+    /// Revokes a join token.
+    package func deleteJoinToken(_ id: String) async throws {
+        _ = try await repeatable { try await cluster.deleteToken(.with { $0.id = id }, options: options) }
+    }
+}

@@ -1,0 +1,79 @@
+package import CoveyModel
+package import CoveyStore
+package import Logging
+
+/// Runs the controllers that a store needs once, whatever the number of its nodes.
+package struct Controllers: Sendable {
+    /// How long placement pauses after the leader has died, in seconds.
+    private static let lease = 5
+    private static let pruneInterval = Duration.seconds(300)
+
+    private let repositories: Repositories
+    private let node: NodeID
+    private let isShared: Bool
+    private let now: @Sendable () -> Timestamp
+    private let clock: StoreClock
+    private let logger: Logger
+
+    /// - Parameter isShared: Whether other daemons may use the store. One of them is elected then.
+    package init(
+        _ repositories: Repositories, node: NodeID, isShared: Bool, now: @escaping @Sendable () -> Timestamp,
+        clock: StoreClock = StoreClock(), logger: Logger
+    ) {
+        self.repositories = repositories
+        self.node = node
+        self.isShared = isShared
+        self.now = now
+        self.clock = clock
+        self.logger = logger
+    }
+
+    /// Runs until it is cancelled, through store outages and lost elections.
+    package func run() async throws {
+        let election = Election(
+            store: repositories.store, name: "controllers", candidate: "\(node)", seconds: Self.lease, clock: clock)
+        while true {
+            do {
+                if isShared {
+                    try await election.lead { try await control(repositories.fenced(by: $0)) }
+                } else {
+                    try await control(repositories)
+                }
+            } catch {
+                try Task.checkCancellation()
+                logger.debug("the controllers are restarting", metadata: ["error": "\(error)"])
+            }
+            try await clock.sleep(clock.elapsed() + .seconds(1))
+        }
+    }
+
+    private func control(_ repositories: Repositories) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask {
+                try await PlacementController(repositories, node: node, now: now, clock: clock, logger: logger).run()
+            }
+            if isShared { group.addTask { try await assignVoters(repositories.nodes) } }
+            group.addTask {
+                while true {
+                    try await clock.sleep(clock.elapsed() + Self.pruneInterval)
+                    try await repositories.operations.prune()
+                    try await repositories.events.prune()
+                    try await repositories.networks.sweep()
+                }
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+
+    /// Only sets ``NodeSpec/voter``; each node changes its own role.
+    private func assignVoters(_ nodes: Nodes) async throws {
+        while true {
+            let listing = try await nodes.list()
+            if listing.setAside.isEmpty, let change = Voters.next(listing.items, present: try await nodes.present()) {
+                try await nodes.update(change.node) { $0.spec.voter = change.isVoter }
+            }
+            try await nodes.waitForChange(after: listing.revision, until: clock.elapsed() + .seconds(60), clock: clock)
+        }
+    }
+}

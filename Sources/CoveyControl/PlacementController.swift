@@ -1,0 +1,135 @@
+package import CoveyModel
+internal import CoveyScheduler
+package import CoveyStore
+package import Logging
+
+/// Gives queued VMs a node and capacity.
+///
+/// Each pass reads the queue and the cluster, so nothing is remembered and no change can be missed. The binding
+/// transaction checks capacity again: a stale pass cannot overcommit a node.
+package struct PlacementController: Sendable {
+    /// The most nodes that are written to at a time.
+    private static let concurrency = 16
+    /// The most nodes that a waiting VM's condition names.
+    private static let mostReasons = 3
+
+    private let repositories: Repositories
+    private let node: NodeID
+    private let now: @Sendable () -> Timestamp
+    private let clock: StoreClock
+    private let logger: Logger
+    private var placements: Placements { repositories.placements }
+
+    /// - Parameter node: The node that it runs on.
+    package init(
+        _ repositories: Repositories, node: NodeID, now: @escaping @Sendable () -> Timestamp,
+        clock: StoreClock = StoreClock(), logger: Logger
+    ) {
+        self.repositories = repositories
+        self.node = node
+        self.now = now
+        self.clock = clock
+        self.logger = logger
+    }
+
+    /// Runs until it is cancelled. Errors: the store's.
+    package func run() async throws {
+        var silent: Set<NodeID> = []
+        while true {
+            if try await repositories.nodes.isCluster() { silent = try await requeueFromSilentNodes(besides: silent) }
+            let (revision, isWaiting) = try await pass()
+            // Time alone expires VMs and clears transient failures.
+            try await placements.waitForChange(
+                after: revision, isWaiting: isWaiting, until: clock.elapsed() + .seconds(isWaiting ? 5 : 300),
+                clock: clock)
+        }
+    }
+
+    /// Works through the queue once. Returns the revision that it started from, and whether the queue had VMs.
+    @discardableResult
+    package func pass() async throws -> (revision: Revision, isWaiting: Bool) {
+        let queue = try await placements.queue()
+        for record in queue.setAside { logger.error("record quarantined", metadata: ["key": "\(record.key)"]) }
+        let waiting = try await UnboundMachines(repositories: repositories, now: now()).settle(queue.items)
+        guard !waiting.isEmpty else { return (queue.revision, false) }
+        let view = try await placements.view(from: node)
+        var demands: [Demand] = []
+        for machine in waiting.values {
+            try await attempt(machine) { demands.append(try await placements.demand(of: machine, in: view)) }
+        }
+        var scheduler = Scheduler(view)
+        var bindings: [NodeID: [VirtualMachine]] = [:]
+        var postponed: [(machine: VirtualMachine, decision: Decision, reasons: [NodeVerdict])] = []
+        for demand in Scheduler.ordered(demands) {
+            guard let machine = waiting[demand.reservation.machine] else { continue }
+            switch scheduler.schedule(demand) {
+            case .place(let node): bindings[node, default: []].append(machine)
+            case .wait: postponed.append((machine, .wait, scheduler.explain(demand)))
+            case .preempt(let node, let victims): postponed.append((machine, .preempt(node, victims: victims), []))
+            }
+        }
+        try await bind(bindings)
+        for (machine, decision, reasons) in postponed {
+            try await attempt(machine) { try await postpone(machine, decision, reasons) }
+        }
+        return (queue.revision, true)
+    }
+
+    /// One node's bindings are written in order, since they compare the same key.
+    private func bind(_ bindings: [NodeID: [VirtualMachine]]) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for (index, (node, machines)) in bindings.enumerated() {
+                if index >= Self.concurrency { try await group.next() }
+                group.addTask {
+                    for machine in machines {
+                        try await attempt(machine) { _ = try await placements.bind(machine, to: node) }
+                    }
+                }
+            }
+            try await group.waitForAll()
+        }
+    }
+
+    private func postpone(_ machine: VirtualMachine, _ decision: Decision, _ verdicts: [NodeVerdict]) async throws {
+        if case .preempt(let node, let victims) = decision {
+            for victim in victims { _ = try await placements.evict(victim, on: node) }
+            let name = try await repositories.nodes.name(of: node)
+            return try await placements.postpone(
+                machine, reason: "Preempting", "VMs of lower priority are being stopped on node \(name)")
+        }
+        var reasons = verdicts.compactMap { verdict in verdict.reason.map { "\(verdict.node): \($0)" } }
+        if let node = machine.status.node {
+            let name = try await repositories.nodes.name(of: node)
+            reasons.removeAll { !$0.hasPrefix("\(name): ") }
+        }
+        let more = reasons.count > Self.mostReasons ? ["and \(reasons.count - Self.mostReasons) more nodes"] : []
+        try await placements.postpone(
+            machine, reason: Placements.noCapacity,
+            "no node can run it (\((reasons.prefix(Self.mostReasons) + more).joined(separator: "; ")))")
+    }
+
+    /// Takes back the VMs that nodes were given just before they fell silent. Returns the silent nodes.
+    private func requeueFromSilentNodes(besides handled: Set<NodeID>) async throws -> Set<NodeID> {
+        let present = try await repositories.nodes.present().union([node])
+        let silent = Set(try await repositories.nodes.list().items.map(\.metadata.id)).subtracting(present)
+        for node in silent.subtracting(handled) {
+            for machine in try await repositories.machines.list(node: node).items where machine.status.phase == .pending
+            {
+                try await attempt(machine) { _ = try await placements.unbind(machine) }
+            }
+        }
+        return silent
+    }
+
+    /// One VM's failure must not hold up the others. It stays queued, and the next pass tries again.
+    private func attempt(_ machine: VirtualMachine, _ body: () async throws -> Void) async throws {
+        do { try await body() } catch let error as CoveyError
+            where ![.unavailable, .outcomeUnknown].contains(error.code)
+        {
+            let isRace = [.notFound, .conflict, .exhausted].contains(error.code)
+            logger.log(
+                level: isRace ? .debug : .error, "cannot place a VM",
+                metadata: ["vm": "\(machine.metadata.id)", "error": "\(error)"])
+        }
+    }
+}

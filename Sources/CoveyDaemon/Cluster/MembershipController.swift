@@ -1,0 +1,84 @@
+internal import CoveyEtcdStore
+internal import CoveyModel
+internal import CoveyPKI
+internal import CoveyServer
+internal import CoveyStore
+internal import CoveySystem
+internal import FoundationEssentials
+internal import Logging
+
+/// Keeps this node in the role that the cluster has given it, with a valid certificate and the voters' endpoints.
+struct MembershipController: Sendable {
+    let host: LocalClusterHost
+    let node: NodeID
+    let nodes: Nodes
+    let peers: PeerPool
+    let state: StateStore
+    let member: OwnMember?
+    let pool: BlockingPool
+    let logger: Logger
+
+    /// Runs until it is cancelled.
+    func run() async throws {
+        let clock = StoreClock()
+        while true {
+            do {
+                try await renewCertificate()
+                let listing = try await nodes.list()
+                let isSettled = try await reconcile(listing)
+                try await nodes.waitForChange(
+                    after: listing.revision, until: clock.elapsed() + .milliseconds(isSettled ? 30_000 : 250),
+                    clock: clock)
+            } catch {
+                try Task.checkCancellation()
+                logger.warning("cannot reconcile this node's membership", metadata: ["error": "\(error)"])
+                try await clock.sleep(clock.elapsed() + .seconds(2))
+            }
+        }
+    }
+
+    /// Returns false while this node's etcd member is joining, which no change in the store announces.
+    private func reconcile(_ listing: Listing<Node>) async throws -> Bool {
+        guard var membership = host.membership, !host.isChanging, listing.setAside.isEmpty else { return true }
+        guard let own = listing.items.first(where: { $0.metadata.id == node }) else {
+            logger.notice("this node has been removed from its cluster")
+            try await host.reset()
+            return true
+        }
+        membership.phase = .member
+        let endpoints = listing.items.compactMap(\.status.etcd).sorted()
+        if !endpoints.isEmpty {
+            membership.endpoints = endpoints
+            try await host.remember(endpoints: endpoints)
+            if member == nil { state.follow(try EtcdEndpoint.list(endpoints)) }
+        }
+        if membership.isVoter, !own.spec.voter || member?.phase == .removed {
+            // A member that was removed, as by a restore elsewhere, starts again as a new one.
+            membership.phase = .demoting
+            try await host.change(to: membership)
+        } else if own.spec.voter, !membership.isVoter {
+            let key = try await peers.fetchCAKey()
+            try await pool.run { [files = host.files] in try files.write(text: key, to: files.caKey) }
+            membership.isVoter = true
+            try await host.change(to: membership)
+        } else {
+            let (votes, endpoint) = (membership.votes(with: member), member?.votingEndpoint)
+            try await nodes.updateStatus(node) { ($0.voter, $0.etcd) = (votes, endpoint) }
+            try await member?.refreshOthers()
+            return votes == membership.isVoter
+        }
+        return true
+    }
+
+    private func renewCertificate() async throws {
+        guard let identity = host.identity,
+            try PEM.expiry(of: identity.certificate()) < Date() + LocalClusterHost.certificateLifetime / 2
+        else { return }
+        let publicKey = try PEM.publicKey(of: identity.key)
+        let renewed =
+            identity.isVoter
+            ? try await host.issue(publicKey: publicKey, for: node) : try await peers.renew(publicKey: publicKey)
+        try await host.use(certificate: renewed)
+        logger.notice("renewed this node's certificate")
+    }
+}

@@ -1,0 +1,90 @@
+internal import CoveyModel
+internal import CoveyNode
+internal import CoveySystem
+internal import Logging
+
+/// Carries out a change of membership while no store is open. Every step can be repeated after a kill.
+struct MembershipTransition {
+    let settings: DaemonSettings
+    let instance: InstanceID
+    let faults: FaultPoints
+    let pool: BlockingPool
+    let logger: Logger
+
+    private var files: ClusterFiles { ClusterFiles(state: settings.paths.state) }
+
+    /// Returns the membership to start with; nil for a standalone host. The caller holds the root's lock.
+    func finish() async throws -> Membership? {
+        let files = files
+        guard var membership = try await pool.run({ try files.load() }) else { return nil }
+        switch membership.phase {
+        case .member: return membership
+        case .forming:
+            // It stays in this phase until the store says that it is a cluster.
+            return try await moveToEtcd(membership) ? membership : nil
+        case .joining: try await setStateAside()
+        case .demoting:
+            try await retireMember(leaves: true)
+            try await pool.run { try removeFile(files.caKey) }
+            membership.isVoter = false
+        case .leaving:
+            try await retireMember(leaves: false)
+            try await setStateAside()
+            try await pool.run { try files.remove() }
+            return nil
+        }
+        try faults.reach("cluster.prepared")
+        membership.phase = .member
+        try await pool.run { [membership] in try files.save(membership) }
+        return membership
+    }
+
+    /// Returns false if the move failed before it was committed; the host is standalone again then.
+    private func moveToEtcd(_ membership: Membership) async throws -> Bool {
+        let (files, state) = (files, settings.paths.state)
+        @Sendable func isInFile() throws -> Bool { try StoreRecord.load(state)?.isSame(nil) ?? false }
+        guard try await pool.run({ try isInFile() || MoveRecord.load(state) != nil }) else { return true }
+        do {
+            let offline = OfflineState(
+                folder: state, run: settings.paths.run, etcd: settings.etcd.applying(membership, files))
+            _ = try await offline.moveLocked(from: nil, to: StoreRecord.own)
+            return true
+        } catch let error as CoveyError {
+            guard try await pool.run({ try isInFile() }) else { throw error }
+            logger.error("cannot form the cluster", metadata: ["error": "\(error)"])
+            try await retireMember(leaves: false)
+            // Not retryable, or a client would take it for the daemon's restart and keep waiting.
+            let failure = CoveyError(
+                error.code, "cannot move the state to etcd, so this host stays standalone", remedy: error.remedy,
+                retryable: false, cause: error)
+            try await pool.run {
+                try files.write(failure, to: files.failure)
+                try files.remove()
+            }
+            return false
+        }
+    }
+
+    /// Stops the etcd member, and keeps its data under another name, without the CA's key.
+    private func retireMember(leaves: Bool) async throws {
+        let (files, paths) = (files, settings.paths)
+        guard fileExists(files.member) else { return }
+        if leaves {
+            _ = try await OwnMember.end(paths.state, run: paths.run, instance)
+        } else {
+            try await OwnMember.kill(run: paths.run, instance)
+        }
+        try await pool.run {
+            try removeFile("\(files.member)/pki/ca.key")
+            _ = try moveAside(files.member)
+        }
+    }
+
+    /// Keeps the records of the root's former life under other names.
+    private func setStateAside() async throws {
+        let (state, file) = (settings.paths.state, OpenStore.file(settings.paths.state))
+        try await pool.run {
+            for path in [file, "\(file)-wal", "\(file)-shm", "\(state)/store.json"] { _ = try moveAside(path) }
+        }
+    }
+}

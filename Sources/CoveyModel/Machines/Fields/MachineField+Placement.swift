@@ -1,0 +1,48 @@
+extension MachineField {
+    /// Where the VM may run.
+    static let placement: [MachineField] = [
+        node, nodeLabels, tolerations, strategy, spread, colocate, priority, preemptible,
+    ]
+
+    package static let node = MachineField(
+        "node", flag: "node", Codecs.string, example: "berlin-1",
+        about: "Run on this node.",
+        read: { $0.spec.placement?.node }, create: { $0.placement.node = $1 })
+
+    package static let nodeLabels = MachineField(
+        "nodeLabels", flag: "node-label", Codecs.map, example: "disk: ssd",
+        about: "Run on a node with these labels.",
+        read: { $0.spec.placement?.nodeLabels }, create: { $0.placement.nodeLabels = $1.isEmpty ? nil : $1 })
+
+    package static let tolerations = MachineField(
+        "tolerations", flag: "tolerate", Codecs.string.unordered, example: "gpu",
+        about: "Allow nodes with this taint.",
+        read: { $0.spec.placement?.tolerations }, create: { $0.placement.tolerations = $1 })
+
+    package static let strategy = MachineField(
+        "strategy", flag: "strategy", Codecs.choice(PlacementStrategy.self), example: "least-available",
+        about: "How to choose among the nodes that fit (default: most-available).",
+        standard: .text(PlacementStrategy.mostAvailable.rawValue),
+        read: { $0.spec.placement?.strategy ?? .mostAvailable }, create: { $0.placement.strategy = $1 })
+
+    package static let spread = MachineField(
+        "spread", flag: "spread", Codecs.group.unordered, example: "web:rack,required",
+        about: "Keep away from the other VMs of a group: GROUP[:node|rack|zone][,required].",
+        read: { $0.spec.placement?.spread }, create: { $0.placement.spread = $1 })
+
+    package static let colocate = MachineField(
+        "colocate", flag: "colocate", Codecs.group.unordered, example: "shop:zone",
+        about: "Stay with the other VMs of a group: GROUP[:node|rack|zone][,required].",
+        read: { $0.spec.placement?.colocate }, create: { $0.placement.colocate = $1 })
+
+    package static let priority = MachineField(
+        "priority", flag: "priority", Codecs.number(0...1000), example: "100",
+        about: "Priority for capacity, from 0 (the default) to 1000.",
+        standard: .number(0),
+        read: { $0.spec.placement?.priority ?? 0 }, create: { $0.placement.priority = $1 })
+
+    package static let preemptible = MachineField(
+        "preemptible", flag: "preemptible", Codecs.flag, example: "true",
+        about: "Allow stopping the VM for one of higher priority; it starts again when there is capacity.",
+        read: { $0.spec.placement?.preemptible ?? false }, create: { $0.placement.preemptible = $1 })
+}

@@ -1,0 +1,112 @@
+internal import CoveyModel
+
+/// Where the members of each group are. A VM is a member of every group that it names, also while it is stopped.
+struct GroupIndex: Sendable {
+    private struct Key: Hashable {
+        let tenant: String
+        let group: String
+    }
+
+    private struct Member {
+        let node: Int
+        /// The widest domain in which its own required rule tolerates no other member.
+        let exclusive: GroupRule.Domain?
+    }
+
+    /// For each kind of domain, the domain of each node as a number below the number of nodes.
+    private let domains: [[Int]]
+    private var members: [Key: [Member]] = [:]
+
+    init(_ view: ClusterView) {
+        domains = GroupRule.Domain.allCases.map { domain in
+            guard domain != .node else { return Array(view.members.indices) }
+            // Nodes without the label share one domain, as nothing says that they are apart.
+            var numbers: [String?: Int] = [:]
+            return view.members.map { member in
+                let value = member.node.metadata.labels[domain.rawValue]
+                let number = numbers[value] ?? numbers.count
+                numbers[value] = number
+                return number
+            }
+        }
+        for (node, member) in view.members.enumerated() {
+            for reservation in member.reservations { add(reservation, on: node) }
+        }
+    }
+
+    mutating func add(_ reservation: Reservation, on node: Int) {
+        guard let placement = reservation.placement else { return }
+        for group in placement.groups {
+            let exclusive = placement.spread.filter { $0.group == group && $0.required }.map(\.domain).max()
+            members[Key(tenant: reservation.tenant, group: group), default: []]
+                .append(Member(node: node, exclusive: exclusive))
+        }
+    }
+
+    /// The rules that apply to a VM: its own, and the required spread rules of its groups' other members.
+    func rules(for demand: Demand) -> GroupRules {
+        var rules = GroupRules()
+        guard demand.boundTo == nil, let placement = demand.reservation.placement else { return rules }
+        func others(_ group: String) -> [Member] {
+            members[Key(tenant: demand.reservation.tenant, group: group)] ?? []
+        }
+        func add(_ rule: GroupRule, spreads: Bool, _ members: [Member]) {
+            guard !members.isEmpty else { return }
+            rules.add(rule, spreads: spreads, domainOf: domains[rule.domain.index], members: members.map(\.node))
+        }
+        for rule in placement.spread { add(rule, spreads: true, others(rule.group)) }
+        for rule in placement.colocate { add(rule, spreads: false, others(rule.group)) }
+        for group in placement.groups {
+            for domain in GroupRule.Domain.allCases {
+                let rule = GroupRule(group, domain: domain, required: true)
+                if placement.spread.contains(rule) { continue }
+                add(rule, spreads: true, others(group).filter { $0.exclusive == domain })
+            }
+        }
+        return rules
+    }
+}
+
+/// The group rules of one VM, evaluated for every node.
+struct GroupRules {
+    /// The penalty of a node that breaks a required rule.
+    static let forbidden = Int32.max
+
+    struct Violation: CustomStringConvertible {
+        let rule: GroupRule
+        let spreads: Bool
+
+        var description: String {
+            let place = rule.domain == .node ? "it" : "its \(rule.domain.rawValue)"
+            return "\(place) has \(spreads ? "a" : "no") VM of group \(rule.group)"
+        }
+    }
+
+    /// By node; empty if no rule applies.
+    private var penalties: [Int32] = []
+    private var required: [(violation: Violation, domainOf: [Int], counts: [Int32])] = []
+
+    /// The number of members that a node is too close to, plus one for each group that it is apart from.
+    func penalty(on node: Int) -> Int32 { penalties.isEmpty ? 0 : penalties[node] }
+
+    func violation(on node: Int) -> Violation? {
+        required.first { ($0.counts[$0.domainOf[node]] > 0) == $0.violation.spreads }?.violation
+    }
+
+    fileprivate mutating func add(_ rule: GroupRule, spreads: Bool, domainOf: [Int], members: [Int]) {
+        var counts = [Int32](repeating: 0, count: domainOf.count)
+        for node in members { counts[domainOf[node]] += 1 }
+        if penalties.isEmpty { penalties = [Int32](repeating: 0, count: domainOf.count) }
+        for node in domainOf.indices {
+            let count = counts[domainOf[node]]
+            let penalty = spreads ? count : count == 0 ? 1 : 0
+            guard penalty > 0, penalties[node] != Self.forbidden else { continue }
+            penalties[node] = rule.required ? Self.forbidden : penalties[node] + penalty
+        }
+        if rule.required { required.append((Violation(rule: rule, spreads: spreads), domainOf, counts)) }
+    }
+}
+
+extension Placement {
+    fileprivate var groups: [String] { Set((spread + colocate).map(\.group)).sorted() }
+}

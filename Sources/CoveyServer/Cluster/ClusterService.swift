@@ -1,0 +1,202 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.v1.Cluster`.
+struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
+    let context: ServiceContext
+    private var nodes: Nodes { context.repositories.nodes }
+
+    func initialize(request: Covey_V1_InitClusterRequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        let (host, address) = (try host(), try NodeAddress(text: request.advertise))
+        if host.status.state == .standalone {
+            guard try await !nodes.isCluster() else {
+                throw CoveyError(
+                    .conflict, "this host's store already belongs to a cluster", remedy: "use covey cluster join")
+            }
+            // Only this version and later ones report their networks.
+            if let old = try await nodes.list().items.first(where: { $0.status.hasNetworks == nil }) {
+                throw CoveyError(
+                    .unsupported, "node \(old.metadata.name) runs a version of Covey without clusters",
+                    remedy: "upgrade it first")
+            }
+        }
+        try await host.initialize(at: address)
+        return .init()
+    }
+
+    func join(request: Covey_V1_JoinClusterRequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        let (host, address, token) = (
+            try host(), try NodeAddress(text: request.advertise), try TokenText(request.token)
+        )
+        if let identity = host.identity, identity.address == address, TokenText.hash(of: identity.ca) == token.caHash {
+            return .init()
+        }
+        try await host.join(at: address) { publicKey, hasMember in
+            var node = try await nodes.get(context.settings.node)
+            if try await !nodes.isCluster() { try await checkEmpty(node) }
+            (node.status.address, node.spec.voter) = (address, hasMember)
+            let client = EnrollmentClient(token: token, voters: request.peers.isEmpty ? token.voters : request.peers)
+            return try await client.enroll(node, publicKey: publicKey)
+        }
+        return .init()
+    }
+
+    func leave(request: Covey_V1_LeaveClusterRequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        let host = try host()
+        guard host.status.state != .changing else { return .init() }
+        _ = try identity()
+        if let node = try await ifFound({ try await nodes.get(context.settings.node) }) { try await remove(node) }
+        try await host.reset()
+        return .init()
+    }
+
+    func removeNode(request: Covey_V1_RemoveNodeRequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        let node = try await nodes.get(named: request.name)
+        guard node.metadata.id != context.settings.node else {
+            throw CoveyError(.conflict, "node \(node.metadata.name) is this host", remedy: "use covey cluster leave")
+        }
+        try await remove(node)
+        return .init()
+    }
+
+    func status(request: Covey_V1_ClusterStatusRequest, context call: ServerContext) async throws
+        -> Covey_V1_ClusterStatus
+    {
+        var status = try host().status
+        guard status.state == .member else { return Covey_V1_ClusterStatus(status) }
+        do {
+            status.nodes = try await withDeadline(.seconds(5), "reading the nodes") { try await context.listNodes() }
+        } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
+            throw CoveyError(
+                .unavailable, "the cluster has no quorum, or this node is cut off from it; VMs keep running",
+                remedy: "start the other voters; if they are permanently lost: covey cluster restore --survivor",
+                retryable: false)
+        }
+        status.warnings = Self.warnings(status) + context.storeConditions().filter { $0.state == .no }.map(\.message)
+        return Covey_V1_ClusterStatus(status)
+    }
+
+    func checkPeers(
+        request: Covey_V1_CheckPeersRequest, context call: ServerContext
+    ) async throws -> Covey_V1_CheckPeersResponse {
+        guard let host = context.cluster, host.identity != nil else { return .init() }
+        let mtu = try await context.repositories.networks.list().items.map(\.spec.mtu).max() ?? 0
+        let others = try await nodes.list().items.filter { $0.metadata.id != context.settings.node }
+        let findings = try await withThrowingTaskGroup(of: [Finding].self) { group in
+            for node in others { group.addTask { try await host.probe(node, mtu: mtu) } }
+            return try await group.reduce([], +).sorted { $0.check < $1.check }
+        }
+        var response = Covey_V1_CheckPeersResponse()
+        response.items = findings.map { finding in
+            .with {
+                ($0.check, $0.passed, $0.message) = (finding.check, finding.state == .pass, finding.message)
+                if let remedy = finding.remedy { $0.remedy = remedy }
+            }
+        }
+        return response
+    }
+
+    func createToken(
+        request: Covey_V1_CreateJoinTokenRequest, context call: ServerContext
+    ) async throws -> Covey_V1_CreateJoinTokenResponse {
+        let ttl = Duration.milliseconds(request.hasTtl ? try request.ttl.milliseconds("ttl") : 3_600_000)
+        let uses = request.hasUses ? request.uses : 1
+        guard (Duration.seconds(1)...(.seconds(30 * 86400))).contains(ttl), (1...1000).contains(uses) else {
+            throw CoveyError(
+                .invalid, "the token's limits are out of range", remedy: "use --ttl 1s to 30d and --uses 1 to 1000")
+        }
+        let ca = try identity().ca
+        let voters = try await context.listNodes().filter(\.status.voter).sorted { $0.isReady && !$1.isReady }
+        let text = TokenText(ca: ca, voters: voters.compactMap(\.status.address))
+        let token = try await context.repositories.joinTokens.create(
+            id: text.id, secret: text.secret, ttl: ttl, uses: Int(uses))
+        return .with { ($0.token, $0.secret) = (Covey_V1_JoinToken(token), text.description) }
+    }
+
+    func listTokens(
+        request: Covey_V1_ListJoinTokensRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ListJoinTokensResponse {
+        let tokens = try await context.repositories.joinTokens.list()
+        return .with { $0.items = tokens.map { Covey_V1_JoinToken($0) } }
+    }
+
+    func deleteToken(
+        request: Covey_V1_DeleteJoinTokenRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ChangeClusterResponse {
+        try await context.repositories.joinTokens.remove(request.id)
+        return .init()
+    }
+
+    private func remove(_ node: Node) async throws {
+        let (id, name) = (node.metadata.id, node.metadata.name)
+        let isSilent = try await !context.silent(among: [id]).isEmpty
+        guard try isSilent || host().identity != nil else {
+            throw CoveyError(.conflict, "the daemon of node \(name) is running", remedy: "stop it first")
+        }
+        if node.status.voter, try await nodes.list().items.count(where: \.status.voter) == 1 {
+            throw CoveyError(
+                .conflict, "node \(name) is the cluster's only voter",
+                remedy: "add nodes until there are three voters, or keep it as a cluster of one")
+        }
+        let removal = NodeRemoval(node, from: context.repositories)
+        try await removal.check(isSilent: isSilent)
+        try await host().removeMember(of: node)
+        try await removal.perform()
+    }
+
+    /// The records of a joining host are replaced by the cluster's.
+    private func checkEmpty(_ node: Node) async throws {
+        do { try await NodeRemoval(node, from: context.repositories).check(isSilent: false) } catch let error
+            as CoveyError
+            where error.code == .conflict
+        {
+            throw CoveyError(
+                .conflict, "only an empty host can join: \(error.message)",
+                remedy: "delete them, or make this host the first node with covey cluster init")
+        }
+    }
+
+    private static func warnings(_ status: ClusterStatus) -> [String] {
+        var found = status.nodes.filter { !$0.isReady }.map { "node \($0.metadata.name) sends no heartbeats" }
+        found += status.nodes.filter { $0.status.address == nil }.map {
+            "node \($0.metadata.name) shares the store but has not joined: run covey cluster join there"
+        }
+        let voters = status.nodes.filter(\.status.voter)
+        if voters.count == 1, let name = voters.first?.metadata.name {
+            let loss =
+                status.store == nil ? "the cluster cannot survive its loss" : "without it no certificate is issued"
+            found.append("node \(name) is the only voter, and \(loss); three nodes can lose any one")
+        } else if status.store == nil, voters.count(where: \.isReady) <= voters.count / 2 + 1 {
+            found.append("the loss of one more voter would cost the quorum")
+        }
+        return found
+    }
+
+    private func host() throws(CoveyError) -> any ClusterHost {
+        guard let host = context.cluster else {
+            throw CoveyError(.unsupported, "this server cannot be part of a cluster")
+        }
+        return host
+    }
+
+    private func identity() throws(CoveyError) -> NodeIdentity {
+        guard let identity = try host().identity else {
+            throw CoveyError(
+                .conflict, "this host is not in a cluster", remedy: "create one: covey cluster init --advertise ADDRESS"
+            )
+        }
+        return identity
+    }
+}

@@ -1,0 +1,71 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import GRPCCore
+internal import GRPCNIOTransportHTTP2Posix
+
+/// Asks the voters of a cluster to admit this node.
+struct EnrollmentClient {
+    private typealias Client = Covey_Peer_Enrollment.Client<HTTP2ClientTransport.Posix>
+
+    let token: TokenText
+    /// `HOST[:PORT]` of each voter to try.
+    let voters: [String]
+
+    /// The token's secret is sent only to a server whose certificate comes from the CA that the token pins.
+    func enroll(_ node: Node, publicKey: String) async throws -> Enrollment {
+        var failure = CoveyError(.invalid, "the join token names no node", remedy: "add --peer ADDRESS")
+        for voter in voters {
+            guard let (host, port) = NodeAddress.split(voter) else {
+                throw CoveyError(.invalid, "\"\(voter)\" is not a valid peer", remedy: "write HOST or HOST:PORT")
+            }
+            do { return try await enroll(node, publicKey, host, port + 1) } catch let error as RPCError {
+                if error.isFromDaemon { throw CoveyError(error) }
+                failure = CoveyError(
+                    .unavailable, "cannot reach the cluster at \(voters.joined(separator: " or ")): \(error.message)",
+                    remedy:
+                        "check that a voter's daemon runs and that TCP port \(port + 1) is open, or name one with --peer",
+                    retryable: false)
+            }
+        }
+        throw failure
+    }
+
+    private func enroll(_ node: Node, _ publicKey: String, _ host: String, _ port: UInt16) async throws -> Enrollment {
+        var options = CallOptions.defaults
+        options.timeout = .seconds(4)
+        let ca = try await connect(host, port, trusting: nil) {
+            try await $0.getCA(.init(), options: options).certificate
+        }
+        guard TokenText.hash(of: ca) == token.caHash else {
+            throw CoveyError(
+                .denied, "the join token belongs to another cluster than that of \(host): its CA differs",
+                remedy: "create a token on the cluster that this host is to join")
+        }
+        var request = Covey_Peer_EnrollRequest()
+        request.protocol = EnrollmentService.protocolVersion
+        (request.tokenID, request.tokenSecret, request.publicKey) = (token.id, token.secret, publicKey)
+        request.node = Covey_V1_Node(node)
+        let answer = try await connect(host, port, trusting: ca) {
+            try await $0.enroll(request, options: PeerPool.options)
+        }
+        return Enrollment(
+            cluster: answer.cluster, ca: ca, certificate: answer.certificate,
+            store: answer.hasStore ? answer.store : nil,
+            endpoints: answer.endpoints)
+    }
+
+    private func connect<T: Sendable>(
+        _ host: String, _ port: UInt16, trusting ca: String?, _ body: (Client) async throws -> T
+    ) async throws -> T {
+        let security = HTTP2ClientTransport.Posix.TransportSecurity.tls { config in
+            config.serverCertificateVerification = ca == nil ? .noVerification : .noHostnameVerification
+            if let ca { config.trustRoots = NodeTLS.trusting(ca) }
+        }
+        let transport = try HTTP2ClientTransport.Posix(node: host, port: port, name: "join.covey", security: security)
+        let client = GRPCClient(transport: transport)
+        // A graceful shutdown would wait for a connection that is never established.
+        let connections = Task { try await client.runConnections() }
+        defer { connections.cancel() }
+        return try await body(Client(wrapping: client))
+    }
+}

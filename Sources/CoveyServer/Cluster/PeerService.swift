@@ -1,0 +1,63 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveyStore
+internal import FoundationEssentials
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.peer.Peers`, which is served only to nodes.
+struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
+    let nodes: Nodes
+    let host: any ClusterHost
+    let artifacts: any ArtifactSource
+
+    func renew(request: Covey_Peer_RenewRequest, context: ServerContext) async throws -> Covey_Peer_RenewResponse {
+        let certificate = try await host.issue(publicKey: request.publicKey, for: try await caller(context).metadata.id)
+        return .with { $0.certificate = certificate }
+    }
+
+    func getCAKey(request: Covey_Peer_GetCAKeyRequest, context: ServerContext) async throws
+        -> Covey_Peer_GetCAKeyResponse
+    {
+        guard try await caller(context).spec.voter else { throw CoveyError(.denied, "only voters get the CA's key") }
+        let key = try await host.caKey()
+        return .with { $0.key = key }
+    }
+
+    func listFiles(request: Covey_Peer_ArtifactReference, context: ServerContext) async throws
+        -> Covey_Peer_ListFilesResponse
+    {
+        var response = Covey_Peer_ListFilesResponse()
+        response.files = try await artifacts.files(of: try ArtifactID(request)).map { file in
+            .with { ($0.name, $0.size, $0.digest) = (file.name, file.size, file.digest) }
+        }
+        return response
+    }
+
+    func readFile(
+        request: Covey_Peer_ReadFileRequest, response: RPCWriter<Covey_Peer_FileChunk>, context: ServerContext
+    ) async throws {
+        try await artifacts.read(request.name, of: try ArtifactID(request.artifact), from: request.offset) {
+            offset, bytes in
+            try await response.write(.with { ($0.offset, $0.data) = (offset, Data(bytes)) })
+        }
+    }
+
+    private func caller(_ context: ServerContext) async throws -> Node {
+        guard let node = NodeTLS.peer(of: context) else {
+            throw CoveyError(.unauthenticated, "the caller is not a node")
+        }
+        return try await nodes.get(node)
+    }
+}
+
+extension ArtifactID {
+    fileprivate init(_ message: Covey_Peer_ArtifactReference) throws(CoveyError) {
+        switch message.id {
+        case .image(let id): self = .image(try ImageID(wire: id, "image"))
+        case .kernel(let id): self = .kernel(try KernelID(wire: id, "kernel"))
+        case nil: throw CoveyError(.invalid, "the request names neither an image nor a kernel")
+        }
+    }
+}

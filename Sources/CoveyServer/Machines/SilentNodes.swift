@@ -1,0 +1,41 @@
+internal import CoveyModel
+internal import CoveyStore
+
+extension ServiceContext {
+    /// Those of the nodes that send no heartbeats. This node is never one of them.
+    func silent(among nodes: [NodeID]) async throws -> Set<NodeID> {
+        let others = Set(nodes).subtracting([settings.node])
+        return others.isEmpty ? [] : others.subtracting(try await repositories.nodes.present())
+    }
+
+    /// VMs as callers see them: what a silent node last stored about a VMM may no longer be true.
+    func shown(_ machines: [VirtualMachine]) async throws -> [VirtualMachine] {
+        var names: [NodeID: String] = [:]
+        for node in try await silent(among: machines.compactMap(\.status.node)) {
+            names[node] = try await repositories.nodes.name(of: node)
+        }
+        return machines.map { machine in
+            guard let name = machine.status.node.flatMap({ names[$0] }), !machine.status.phase.holdsNothing else {
+                return machine
+            }
+            var shown = machine
+            shown.status.phase = .unknown
+            shown.status.conditions.set(
+                Condition(
+                    type: "Ready", state: .unknown, reason: Condition.nodeSilent,
+                    message: "node \(name) sends no heartbeats; the VM was last \(machine.status.phase.rawValue)",
+                    since: machine.status.startedAt ?? machine.metadata.createdAt))
+            return shown
+        }
+    }
+
+    /// What keeps an operation from being carried out, for people; nil if a node is working on it.
+    func obstacle(of operation: Operation) async throws -> String? {
+        if let node = operation.spec.node, try await !silent(among: [node]).isEmpty {
+            return "waiting for node \(try await repositories.nodes.name(of: node)), which sends no heartbeats"
+        }
+        guard operation.spec.target.kind == "vm", let id = MachineID(operation.spec.targetID) else { return nil }
+        let status = try await ifFound { try await repositories.machines.get(id).status }
+        return status?.unscheduled.map { "pending: \($0.message)" }
+    }
+}

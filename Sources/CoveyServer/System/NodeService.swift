@@ -1,0 +1,38 @@
+package import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+package import GRPCCore
+
+/// `covey.v1.Nodes`.
+package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol {
+    private let context: ServiceContext
+
+    /// Creates the service.
+    package init(_ context: ServiceContext) { self.context = context }
+
+    package func update(
+        request: Covey_V1_UpdateNodeRequest, context call: ServerContext
+    ) async throws -> Covey_V1_Node {
+        let change = NodeChange(request)
+        guard change != NodeChange() else {
+            throw CoveyError(.invalid, "the request changes nothing", remedy: "set a label, a taint or a policy")
+        }
+        let (nodes, validation) = (context.repositories.nodes, context.validation)
+        let updated = try await nodes.update(try await nodes.get(named: request.name).metadata.id) { node in
+            try change.apply(to: &node)
+            try validation.check(labels: node.metadata.labels)
+        }
+        return Covey_V1_Node(updated)
+    }
+
+    package func explain(
+        request: Covey_V1_ExplainPlacementRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ExplainPlacementResponse {
+        let machine = try await VirtualMachineService(context).machine(request.tenant, request.name)
+        var response = Covey_V1_ExplainPlacementResponse()
+        if machine.status.node == nil || machine.status.unscheduled != nil && machine.status.phase == .pending {
+            response.nodes = try await context.verdicts(on: machine).map { Covey_V1_NodeVerdict($0) }
+        }
+        return response
+    }
+}

@@ -1,0 +1,123 @@
+package import CoveyModel
+
+/// What the placement controller writes. A call that returns false found the VM changed since it was read, and wrote nothing.
+extension Placements {
+    /// The most unfinished operations that move with a VM, which keeps the transaction within its limit.
+    package static let movableOperations = 8
+
+    /// Reserves capacity for a queued VM, and binds it if it has no node yet.
+    ///
+    /// - Throws: ``ErrorCode/exhausted`` if the node has no room; ``ErrorCode/conflict`` if it is cordoned or a port is taken.
+    package func bind(_ machine: VirtualMachine, to node: NodeID) async throws -> Bool {
+        var isRetry = false
+        return try await write(machine, on: node, "binding") { loaded, held, isQueued, draft in
+            guard isQueued, loaded.record.node == nil || loaded.record.node == node else { return false }
+            var status = loaded.status
+            status.conditions.clear(Condition.scheduled)
+            if loaded.record.node == nil {
+                guard let entry = try await core.store.get(KeySpace.node(node)),
+                    try !Nodes(core: core).decode(entry).spec.cordoned
+                else { throw CoveyError(.conflict, "node \(node) is cordoned or has been removed") }
+                draft.expect(entry)
+                loaded.record.uidSlot = try await Machines(core).bind(
+                    loaded.resource, to: node, isRetry: isRetry, &draft)
+                isRetry = true
+                status.node = node
+                try await assign(&loaded, to: node, &draft)
+            } else {
+                try await reservations.add(
+                    Reservation(loaded.resource, isRunning: true), replacing: held, on: node, &draft)
+                try table.wake(loaded, &draft)
+            }
+            draft.delete(KeySpace.pending(loaded.record.id))
+            try await table.replace(loaded, status: status, &draft)
+            return true
+        }
+    }
+
+    /// Returns a VM to the queue. False if its node has begun to prepare it, or it is a copy of something on that node.
+    package func unbind(_ machine: VirtualMachine) async throws -> Bool {
+        guard let node = machine.status.node else { return false }
+        return try await write(machine, on: node, "unbinding") { loaded, _, _, draft in
+            var status = loaded.status
+            let spec = loaded.record.spec
+            guard status.phase == .pending, status.runGeneration == 0, spec.source == nil, spec.origin == nil,
+                spec.fork == nil
+            else { return false }
+            try await Machines(core).unbind(loaded, from: node, &draft)
+            loaded.record.uidSlot = nil
+            try await assign(&loaded, to: nil, &draft)
+            try table.wake(loaded, &draft)
+            status.node = nil
+            try await table.replace(loaded, status: status, &draft)
+            return true
+        }
+    }
+
+    /// Marks a running VM as preempted. Its node then stops it and queues it.
+    package func evict(_ id: MachineID, on node: NodeID) async throws -> Bool {
+        try await write(try await table.load(id).resource, on: node, "preempting") { loaded, held, _, draft in
+            guard var held, held.isRunning, !held.isEvicted else { return false }
+            held.isEvicted = true
+            try reservations.put(held, on: node, &draft)
+            var status = loaded.status
+            status.conditions.set(
+                Condition(
+                    type: Condition.scheduled, state: .no, reason: Condition.preempted,
+                    message: "it is being stopped for a VM of higher priority", since: core.now()))
+            try await table.replace(loaded, status: status, &draft)
+            try table.wake(loaded, &draft)
+            return true
+        }
+    }
+
+    /// Stores why a queued VM has to wait. One without a node is `pending` or `stopped`, as its spec asks.
+    package func postpone(_ machine: VirtualMachine, reason: String, _ message: String) async throws {
+        let (spec, now) = (machine.spec, core.now())
+        var status = machine.status
+        if status.node == nil { status.phase = spec.wanted == .stopped ? .stopped : .pending }
+        status.conditions.set(
+            Condition(type: Condition.scheduled, state: .no, reason: reason, message: message, since: now))
+        guard status != machine.status else { return }
+        try await core.settle("postponing vm \(machine.metadata.name)") { () async throws -> Void? in
+            let loaded = try await table.load(machine.metadata.id)
+            guard loaded.resource == machine else { return () }
+            var draft = Draft()
+            draft.expect(loaded.specEntry)
+            try await table.replace(loaded, status: status, &draft)
+            return try await core.store.transact(draft.transaction).succeeded ? () : nil
+        }
+    }
+
+    /// The unfinished operations of all VMs without a node, and of those that were deleted without one.
+    package func operations() async throws -> [Operation] {
+        try await Operations(core).indexed(KeySpace.operations(nil)).operations.map(\.resource)
+    }
+
+    /// Adds the change of a VM's node to its spec record and to its unfinished operations.
+    private func assign(_ loaded: inout Loaded<VirtualMachine>, to node: NodeID?, _ draft: inout Draft) async throws {
+        let operations = Operations(core)
+        let unfinished = try await operations.indexed(
+            KeySpace.operations(loaded.record.node, target: "\(loaded.record.id)"))
+        guard unfinished.operations.count <= Self.movableOperations else {
+            throw CoveyError(.conflict, "vm \(loaded.record.name) has too many unfinished operations", retryable: true)
+        }
+        for operation in unfinished.operations { try operations.move(operation, to: node, &draft) }
+        loaded.record.node = node
+        draft.put(
+            loaded.specEntry.key, try VirtualMachine.specFormat.encode(loaded.record, over: loaded.specEntry.value))
+    }
+
+    private func write(
+        _ machine: VirtualMachine, on node: NodeID, _ what: String,
+        _ body: (inout Loaded<VirtualMachine>, _ held: Reservation?, _ isQueued: Bool, inout Draft) async throws -> Bool
+    ) async throws -> Bool {
+        try await core.settle("\(what) vm \(machine.metadata.name)") { () async throws -> Bool? in
+            var (loaded, held, isQueued, draft) = try await reservations.load(machine.metadata.id, on: node)
+            guard loaded.specEntry.modRevision.number == machine.metadata.revision,
+                try await body(&loaded, held, isQueued, &draft)
+            else { return false }
+            return try await core.store.transact(draft.transaction).succeeded ? true : nil
+        }
+    }
+}

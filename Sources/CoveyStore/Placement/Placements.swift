@@ -1,0 +1,96 @@
+package import CoveyModel
+
+/// What the scheduler reads: the nodes with their reservations, and the VMs that wait.
+package struct Placements: Sendable {
+    /// The reason of ``Condition/scheduled`` while no node has room.
+    package static let noCapacity = "Unschedulable"
+
+    let core: RepositoryCore
+    var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
+    var reservations: Reservations { Reservations(core: core) }
+
+    /// The nodes by name.
+    ///
+    /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
+    package func view(from local: NodeID) async throws -> ClusterView {
+        let nodes = Nodes(core: core)
+        let (present, held) = (try await nodes.present(), try await reservations.list(KeySpace.reservations))
+        return ClusterView(
+            members: try await nodes.list().items.sorted { $0.metadata.name < $1.metadata.name }.map { node in
+                let id = node.metadata.id
+                return .init(node: node, isPresent: id == local || present.contains(id), reservations: held[id] ?? [])
+            })
+    }
+
+    /// The VMs that have no node, or wait for capacity on theirs.
+    package func queue() async throws -> Listing<VirtualMachine> {
+        let (entries, revision) = try await core.store.list(KeySpace.pendingMachines)
+        var listing = Listing<VirtualMachine>(items: [], setAside: [], revision: revision)
+        let keys = entries.compactMap { entry in
+            MachineID(KeySpace.last(entry.key)).map {
+                [KeySpace.spec(entry.text, $0), KeySpace.status(entry.text, $0)]
+            }
+        }
+        let batch = 32
+        for start in stride(from: 0, to: keys.count, by: batch) {
+            let read = try await core.store.get(all: Array(keys[start...].prefix(batch).joined())).entries
+            for index in stride(from: 0, to: read.count, by: 2) {
+                do {
+                    if let loaded = try table.decode(read[index], read[index + 1]) {
+                        listing.items.append(loaded.resource)
+                    }
+                } catch let error as CoveyError {
+                    listing.setAside.append(SetAside(key: keys[start + index / 2][0], reason: error.description))
+                }
+            }
+        }
+        return listing
+    }
+
+    /// What a VM asks of the nodes of a view.
+    package func demand(of machine: VirtualMachine, in view: ClusterView) async throws -> Demand {
+        let spec = machine.spec
+        var demand = Demand(Reservation(machine, isRunning: spec.wanted != .stopped))
+        demand.boundTo = machine.status.node
+        guard demand.boundTo == nil else { return demand }
+        (demand.requirements.driver, demand.requirements.accel) = (spec.driver, spec.accel)
+        (demand.requirements.cpus, demand.requirements.memory) = (spec.cpus, spec.memory)
+        demand.requirements.needsNetwork = !spec.networks.isEmpty
+        if let id = spec.imageID {
+            let image = try await Images(core).get(id)
+            (demand.requirements.architecture, demand.imageOwner) = (image.spec.architecture, image.status.node)
+        }
+        for mount in spec.volumes {
+            guard let id = mount.volumeID, let node = try await Volumes(core).get(id).status.node else { continue }
+            demand.pins[node] = "volume \(mount.volume) is on another node"
+        }
+        if let node = spec.placement?.nodeID {
+            demand.pins[node] =
+                spec.shares.isEmpty ? "the VM asks for another node" : "the VM shares a directory of another node"
+        }
+        // The nodes of a hand-configured store join one by one, and until then get only VMs that name them.
+        let nodes = view.members.map(\.node)
+        if demand.pins.isEmpty, nodes.contains(where: { $0.status.address != nil }) {
+            for node in nodes where node.status.address == nil {
+                demand.excluded[node.metadata.id] = "it has not joined the cluster"
+            }
+        }
+        guard !spec.ports.isEmpty else { return demand }
+        for node in nodes.map(\.metadata.id) where demand.excluded[node] == nil {
+            let taken = try await PortClaims(core).claimed(spec.ports, on: node).map(\.hostPort).min()
+            demand.excluded[node] = taken.map { "another VM publishes port \($0)" }
+        }
+        return demand
+    }
+
+    /// Waits until a scheduling pass that began at a revision may have another result, or until a time.
+    ///
+    /// - Parameter isWaiting: Whether VMs remain queued, so that changes of capacity matter too.
+    package func waitForChange(
+        after revision: Revision, isWaiting: Bool, until time: Duration, clock: StoreClock
+    ) async throws {
+        let prefixes =
+            [KeySpace.pending, KeySpace.presences] + (isWaiting ? [KeySpace.reservations, KeySpace.nodes] : [])
+        try await core.store.changed(prefixes, after: revision, until: time, clock: clock)
+    }
+}

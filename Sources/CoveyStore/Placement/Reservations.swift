@@ -1,0 +1,128 @@
+internal import CoveyModel
+
+/// The capacity that VMs hold on nodes.
+///
+/// A node's usage is the sum of its reservations, so it cannot drift. Every transaction that increases it rewrites the
+/// node's `reserved` key, and compares that key if the node has a policy.
+struct Reservations: Sendable {
+    let core: RepositoryCore
+    private var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
+
+    /// The reservations below a prefix. An unreadable one is left out; its VM's node rewrites it.
+    func list(_ prefix: StoreKey) async throws -> [NodeID: [Reservation]] {
+        var found: [NodeID: [Reservation]] = [:]
+        for entry in try await core.store.list(prefix).entries {
+            guard let node = KeySpace.reservingNode(entry.key), let reservation = decode(entry) else { continue }
+            found[node, default: []].append(reservation)
+        }
+        return found
+    }
+
+    func decode(_ entry: StoreEntry?) -> Reservation? { entry.flatMap { try? Reservation.format.decode($0.value) } }
+
+    /// The compares under which a node has room for an increase. Errors: ``ErrorCode/exhausted`` if it has none.
+    func check(_ increase: Resources, on id: NodeID) async throws -> [Compare] {
+        let entries = try await core.store.get(all: [KeySpace.node(id), KeySpace.reserved(id)]).entries
+        guard let record = entries[0] else { return [] }
+        let node = try Nodes(core: core).decode(record)
+        guard node.spec.overcommit != nil else { return [] }
+        let held = try await list(KeySpace.reservations(id))[id] ?? []
+        if let shortage = increase.shortage(in: held.reduce(node.capacity) { $0 - $1.resources }) {
+            throw CoveyError(
+                .exhausted, "node \(node.metadata.name) has \(shortage)",
+                remedy: "stop or remove VMs there, or raise its limits with covey node set --overcommit",
+                resource: ResourceReference("node", node.metadata.name))
+        }
+        return [
+            .modRevision(record.key, record.modRevision),
+            .modRevision(KeySpace.reserved(id), entries[1]?.modRevision ?? .zero),
+        ]
+    }
+
+    /// Adds a reservation in place of `old`. Errors: ``ErrorCode/exhausted`` if the node lacks the difference.
+    func add(
+        _ reservation: Reservation, replacing old: Reservation? = nil, on node: NodeID, _ draft: inout Draft
+    ) async throws {
+        draft.compares += try await check(reservation.resources - (old?.resources ?? .zero), on: node)
+        try put(reservation, on: node, &draft)
+    }
+
+    /// Adds a reservation without a check.
+    func put(_ reservation: Reservation, on node: NodeID, _ draft: inout Draft) throws {
+        draft.put(KeySpace.reservation(node, reservation.machine), try Reservation.format.encode(reservation))
+        draft.put(KeySpace.reserved(node), [])
+    }
+
+    /// See ``MachineWriter/reserve()``.
+    func admit(_ id: MachineID, on node: NodeID) async throws -> Bool {
+        try await core.settle("reserving capacity for vm \(id)") { () async throws -> Bool? in
+            var (loaded, held, isQueued, draft) = try await load(id, on: node)
+            let wanted = Reservation(loaded.resource, isRunning: true)
+            // A start that has begun, or that continues a run after a fork, cannot wait.
+            let canWait = loaded.status.phase.holdsNothing && loaded.status.suspended?.template == nil
+            if let held, held.isRunning, !canWait || !held.isEvicted && held.resources == wanted.resources {
+                return true
+            }
+            if isQueued { return false }
+            var refusal: (reason: String, message: String)?
+            if !canWait {
+                try put(wanted, on: node, &draft)
+            } else if held?.isEvicted == true {
+                refusal = ("Requeued", "it was preempted, and waits for capacity on its node")
+            } else {
+                do { try await add(wanted, replacing: held, on: node, &draft) } catch let error as CoveyError
+                    where error.code == .exhausted
+                { refusal = (Placements.noCapacity, error.message) }
+            }
+            if let refusal {
+                var status = loaded.status
+                status.phase = .pending
+                status.conditions.set(
+                    Condition(
+                        type: Condition.scheduled, state: .no, reason: refusal.reason, message: refusal.message,
+                        since: core.now()))
+                try await table.replace(loaded, status: status, &draft)
+                try put(Reservation(loaded.resource, isRunning: false), on: node, &draft)
+                draft.put(KeySpace.pending(id), Array(loaded.record.tenant.utf8))
+            }
+            return try await core.store.transact(draft.transaction).succeeded ? refusal == nil : nil
+        }
+    }
+
+    /// See ``MachineWriter/updateReservation(isAtRest:)``.
+    func update(_ id: MachineID, on node: NodeID, isAtRest: @Sendable (VirtualMachine) -> Bool) async throws {
+        try await core.settle("updating the reservation of vm \(id)") { () async throws -> Void? in
+            var (loaded, held, isQueued, draft) = try await load(id, on: node)
+            let rests = isAtRest(loaded.resource)
+            var wanted = Reservation(loaded.resource, isRunning: !rests)
+            if !rests, let held {
+                // CPUs and memory change only at a start.
+                (wanted.resources.cpus, wanted.resources.memory) = (held.resources.cpus, held.resources.memory)
+                wanted.isEvicted = held.isEvicted
+            }
+            if wanted != held { try put(wanted, on: node, &draft) }
+            if rests, isQueued { draft.delete(KeySpace.pending(id)) }
+            if rests, loaded.status.unscheduled != nil {
+                var status = loaded.status
+                status.conditions.clear(Condition.scheduled)
+                try await table.replace(loaded, status: status, &draft)
+            }
+            if draft.operations.isEmpty { return () }
+            return try await core.store.transact(draft.transaction).succeeded ? () : nil
+        }
+    }
+
+    /// A VM with its reservation, and a draft that holds while neither changes.
+    func load(
+        _ id: MachineID, on node: NodeID
+    ) async throws -> (machine: Loaded<VirtualMachine>, held: Reservation?, isQueued: Bool, draft: Draft) {
+        guard let tenant = try await table.owner(id) else { throw CoveyError.notFound("vm", id.description) }
+        let key = KeySpace.reservation(node, id)
+        let (loaded, others) = try await table.load(tenant, id, with: [key, KeySpace.pending(id)])
+        var draft = Draft()
+        draft.expect(loaded.specEntry)
+        draft.expect(loaded.statusEntry)
+        draft.compares.append(.modRevision(key, others[0]?.modRevision ?? .zero))
+        return (loaded, decode(others[0]), others[1] != nil, draft)
+    }
+}

@@ -1,0 +1,99 @@
+import CoveyModel
+import CoveyStore
+import CoveyTesting
+import Testing
+
+@Suite(.timeLimit(.minutes(10))) struct MembershipTests {
+    private func node(_ number: Int, voter: Bool = false) -> Node {
+        var node = Node.simulated("n\(number)", id: nodeID(number))
+        node.status.address = NodeAddress(ip: .v4(IPv4Address(bits: UInt32(number))))
+        (node.spec.voter, node.status.voter) = (voter, voter)
+        return node
+    }
+
+    private func open() async throws -> Repositories {
+        let now: @Sendable () -> Timestamp = { Timestamp(milliseconds: 1000) }
+        return try await Repositories.open(MemoryStore(), ids: IdentifierSource(time: now), now: now)
+    }
+
+    @Test("voters go 1, 3, 5 as a cluster grows, and back as it shrinks")
+    func voters() {
+        var nodes = [node(1, voter: true)]
+        func settle() -> Int {
+            while let change = Voters.next(nodes, present: Set(nodes.map(\.metadata.id))),
+                let index = nodes.firstIndex(where: { $0.metadata.id == change.node })
+            { (nodes[index].spec.voter, nodes[index].status.voter) = (change.isVoter, change.isVoter) }
+            return nodes.count(where: \.status.voter)
+        }
+        let growing = (2...7).map { number in
+            nodes.append(node(number))
+            return settle()
+        }
+        let shrinking = (1...6).map { _ in
+            nodes.remove(at: nodes.lastIndex(where: \.spec.voter).flatMap { $0 > 0 ? $0 : nil } ?? 1)
+            return settle()
+        }
+        #expect(growing == [1, 3, 3, 5, 5, 5] && shrinking == [5, 5, 3, 3, 1, 1])
+    }
+
+    @Test("no role changes while a voter is silent, another change is under way, or it would leave two voters")
+    func caution() {
+        let five = [node(1, voter: true), node(2, voter: true), node(3, voter: true), node(4), node(5)]
+        #expect(Voters.next(five, present: Set((2...5).map(nodeID))) == nil)
+        var changing = five
+        changing[3].spec.voter = true
+        #expect(Voters.next(changing, present: Set((1...5).map(nodeID))) == nil)
+        #expect(Voters.next([node(1, voter: true), node(2), node(3)], present: [nodeID(1), nodeID(2)]) == nil)
+    }
+
+    @Test("of many hosts that race for a token's last use one gets it, and a refused join uses nothing")
+    func token() async throws {
+        let repositories = try await open()
+        let tokens = repositories.joinTokens
+        _ = try await tokens.create(id: "id", secret: "hunter2", ttl: .seconds(60), uses: 2)
+        try await tokens.enroll(node(1), id: "id", secret: "hunter2")
+        try await tokens.enroll(node(1), id: "id", secret: "hunter2")
+        var (namesake, neighbour) = (node(2), node(3))
+        (namesake.metadata.name, neighbour.status.address) = ("n1", node(1).status.address)
+        for (twin, reason) in [(namesake, "a node named n1"), (neighbour, "already has this address")] {
+            let error = await #expect(throws: CoveyError.self) {
+                try await tokens.enroll(twin, id: "id", secret: "hunter2")
+            }
+            #expect(error?.message.contains(reason) == true)
+        }
+        await withDiscardingTaskGroup { group in
+            for number in 10..<20 {
+                group.addTask { try? await tokens.enroll(node(number), id: "id", secret: "hunter2") }
+            }
+        }
+        #expect(try await repositories.nodes.list().items.count == 2)
+        #expect(try await tokens.list() == [])
+        let stored = try await repositories.store.list("").entries.map { String(decoding: $0.value, as: UTF8.self) }
+        #expect(!stored.joined().contains("hunter2"))
+    }
+
+    @Test("a node is removed only when all its VMs are being deleted, and leaves no key behind")
+    func removal() async throws {
+        let repositories = try await open()
+        let lost = try await repositories.nodes.register(node(1))
+        try await repositories.nodes.claim("n1", for: nodeID(1))
+        let id = try await repositories.machines.create(
+            .standard, name: "web", spec: MachineSpec(image: "x"), node: nodeID(1), requestID: "web"
+        )
+        .machine.metadata.id
+        _ = try await repositories.runs.begin(id)
+        let removal = NodeRemoval(lost, from: repositories)
+        let error = await #expect(throws: CoveyError.self) { try await removal.check(isSilent: true) }
+        #expect(error?.message == "node n1 still has vm web")
+        let deletion = try await repositories.machines.updateSpec(id, kind: .deleteMachine) { $0.deleting = true }
+            .operation
+        await #expect(throws: CoveyError.self) { try await removal.check(isSilent: false) }
+        try await removal.check(isSilent: true)
+        try await removal.perform()
+        #expect(try await repositories.operations.get(try #require(deletion).metadata.id).status.state == .succeeded)
+        #expect(
+            try await repositories.store.list("").entries.map(\.key.text).filter {
+                $0.contains("\(nodeID(1))") || $0.contains("n1")
+            } == [])
+    }
+}

@@ -1,0 +1,65 @@
+import CoveyModel
+import CoveyNode
+import CoveyStore
+import CoveyTesting
+import Synchronization
+import Testing
+
+/// A store that records the prefixes that are watched.
+private final class WatchedStore: Store {
+    let base: any Store
+    let prefixes = Mutex<Set<String>>([])
+
+    init(_ base: any Store) { self.base = base }
+
+    func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
+        prefixes.withLock { _ = $0.insert(prefix.text) }
+        return try await base.watch(prefix, from: revision)
+    }
+    func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
+        try await base.range(prefix, from: from, limit: limit, at: revision)
+    }
+    func transact(_ transaction: Transaction) async throws -> TransactionResult { try await base.transact(transaction) }
+    func currentRevision() async throws -> Revision { try await base.currentRevision() }
+    func get(_ key: StoreKey) async throws -> StoreEntry? { try await base.get(key) }
+    func grantLease(seconds: Int) async throws -> Lease { try await base.grantLease(seconds: seconds) }
+    func keepAlive(_ lease: LeaseID) async throws { try await base.keepAlive(lease) }
+    func revokeLease(_ lease: LeaseID) async throws { try await base.revokeLease(lease) }
+    func compact(_ revision: Revision) async throws { try await base.compact(revision) }
+    func run() async throws { try await base.run() }
+}
+
+@Suite(.timeLimit(.minutes(10))) struct WatchScopeTests {
+    @Test("a node of a cluster watches no key of other nodes' VMs, volumes and operations", arguments: [10, 100])
+    func scope(nodes: Int) async throws {
+        try await Rig.with { rig in
+            try await rig.repositories.nodes.formCluster(id: "test")
+            let store = WatchedStore(rig.store)
+            var settings = NodeSettings()
+            settings.address = try NodeAddress(text: "192.0.2.1")
+            try rig.start(settings: settings, repositories: try await .open(store, ids: Rig.ids, now: Rig.now))
+            let own = try await rig.create("own").machine.metadata.id
+            try await rig.wait(own, "it runs") { $0?.status.phase == .running }
+
+            func keys() async throws -> Set<String> {
+                Set(try await rig.store.range("", from: nil, limit: nil, at: nil).entries.map(\.key.text))
+            }
+            let before = try await keys()
+            for number in 0..<nodes {
+                let other = Rig.ids.next(Node.self)
+                _ = try await rig.repositories.volumes.create(
+                    .standard, name: "v\(number)", spec: VolumeSpec(size: .gibibytes(1)), node: other,
+                    requestID: "v\(number)")
+                _ = try await rig.repositories.machines.create(
+                    .standard, name: "m\(number)", spec: MachineSpec(image: "busybox"), node: other,
+                    requestID: "m\(number)")
+            }
+            let theirs = try await keys().subtracting(before).filter { key in
+                ![own.description, rig.node.description].contains { key.contains($0) }
+            }
+            let watched = store.prefixes.withLock { $0 }
+            #expect(theirs.count > 10 * nodes && watched.contains("node/\(rig.node)/vm/"))
+            #expect(watched.filter { prefix in theirs.contains { $0.hasPrefix(prefix) } } == [])
+        }
+    }
+}
