@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import Glibc
 import Testing
 
 @Suite("Programs in a machine that runs", .tags(.machine), .host)
@@ -28,6 +29,14 @@ struct ExecTests {
         #expect(outcome.error == "oh\n")
         #expect(try await host.run("exec", "call", "--", "sh", "-c", "kill -TERM $$").code == 143)
         #expect(try await host.run("exec", "call", "--", "nosuch").code == 127)
+
+        let client = try Child(
+            [host.programs.covey, "exec", "call", "sleep", "777"], environment: ["COVEY_HOST": host.socket],
+            log: "\(host.folder)/client.log")
+        func sleeps() async throws -> Bool { try await host.succeed("exec", "call", "ps").text.contains("sleep 777") }
+        try await eventually("the exec runs", within: .seconds(90), sleeps)
+        try client.send(SIGKILL)
+        try await eventually("the exec has ended with its client", within: .seconds(90)) { try await !sleeps() }
         #expect(try await host.run("exec", "call", "--", "/etc/passwd").code == 126)
         let user = try await host.run("exec", "--user", "nosuch", "call", "--", "true")
         #expect([125, 126].contains(user.code) && user.error.contains("nosuch"), "\(user)")
