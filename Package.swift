@@ -300,7 +300,7 @@ let benchmarks: [Target] = [
         name: "covey-bench",
         dependencies: [
             "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
-            "CoveyStore",
+            "CoveyStore", "CoveyControl", "CoveyScheduler",
             "CoveyTesting", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)
 ]

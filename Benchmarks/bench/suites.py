@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import time
 
+from .cluster import forwarding, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon
 from .figures import alone, against
@@ -294,4 +295,7 @@ SUITES = {
     "store": (store, False, True),
     "watch-fanout": (watch_fanout, False, True),
     "leader-kill": (leader_kill, False, True),
+    "scheduler": (scheduler, False, True),
+    "placements": (placements, False, True),
+    "forwarding": (forwarding, False, False),
 }

@@ -38,6 +38,13 @@ enum CoveyBench {
                 answer = try await WatchFanout(
                     place: arguments[1], watchers: try number(arguments[2]), rounds: try number(arguments[3])
                 ).run()
+            case ("scheduler", 2):
+                answer = try await SchedulerRate(nodes: try number(arguments[1]), rounds: try number(arguments[2]))
+                    .run()
+            case ("placements", 3):
+                answer = try await PlacementRate(
+                    place: arguments[1], machines: try number(arguments[2]), rounds: try number(arguments[3])
+                ).run()
             case ("steady-writes", 3):
                 try await SteadyWrites(
                     place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
@@ -51,6 +58,7 @@ enum CoveyBench {
                         | sessions SOCKET VM COUNT ROUNDS \
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
+                        | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
                         | steady-writes ours|bare ADDRESS SECONDS
                         """)
             }
