@@ -5,7 +5,11 @@ package struct Caller: Hashable, Sendable, CustomStringConvertible {
     /// The caller whose call is being answered.
     @TaskLocal static var current: Caller?
     /// Whether that caller has disconnected. A call is also cancelled when the daemon stops, and may then be resumed.
-    @TaskLocal package static var hasLeft: @Sendable () -> Bool = { false }
+    package static func hasLeft() -> Bool { connection?.isClosed() ?? false }
+    @TaskLocal static var connection: Connection?
+
+    /// A struct, because Swift 6.3.1 with -O crashes on a task-local function.
+    struct Connection: Sendable { let isClosed: @Sendable () -> Bool }
 
     /// The user id of the peer, as the kernel says; the highest one for a node.
     package var uid: UInt32

@@ -122,8 +122,8 @@ package struct CallChain: ServerInterceptor {
     ) async throws -> Result {
         try await withThrowingTaskGroup(of: Result?.self) { group in
             group.addTask {
-                try await Caller.$hasLeft.withValue(
-                    { context.cancellation.isCancelled && !shutdown.isRaised }, operation: body)
+                let connection = Caller.Connection { context.cancellation.isCancelled && !shutdown.isRaised }
+                return try await Caller.$connection.withValue(connection, operation: body)
             }
             group.addTask {
                 try await context.cancellation.cancelled
