@@ -30,28 +30,78 @@ def placements(_: None, rounds: int, programs: str) -> list[Figure]:
     return [against("placements", answer["placements"], answer["puts"], "/s", "puts", goal="200/s", better="more")]
 
 
+class LocalCluster:
+    """The three nodes of scripts/local-cluster, for the time of a `with` block."""
+
+    def __init__(self, programs: str) -> None:
+        self.environment = {**os.environ, "COVEY": f"{programs}/covey"}
+        self.parent = tempfile.mkdtemp(prefix="covey-bench-")
+        self.directory = f"{self.parent}/c"
+
+    def __enter__(self) -> "LocalCluster":
+        try:
+            self.script("up")
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        subprocess.run([LOCAL_CLUSTER, "down", self.directory], env=self.environment, check=False)
+        os.rmdir(self.parent)
+
+    def script(self, verb: str, *words: str) -> bytes:
+        command = [str(LOCAL_CLUSTER), verb, self.directory, *words]
+        return subprocess.run(command, env=self.environment, check=True, stdout=subprocess.PIPE, timeout=600).stdout
+
+    def covey(self, node: str, *words: str) -> bytes:
+        command = [self.environment["COVEY"], "--host", f"unix:{self.directory}/{node}/covey.sock", *words]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
+
+    def timed(self, node: str, *words: str) -> float:
+        start = time.monotonic()
+        self.covey(node, *words)
+        return time.monotonic() - start
+
+
 def forwarding(_: None, rounds: int, programs: str) -> list[Figure]:
     """`covey exec VM true` through another node of scripts/local-cluster. Reference: through the VM's node."""
-    environment = {**os.environ, "COVEY": f"{programs}/covey"}
-    with tempfile.TemporaryDirectory(prefix="covey-bench-") as parent:
-        directory = f"{parent}/c"
-
-        def covey(node: str, *words: str) -> bytes:
-            command = [environment["COVEY"], "--host", f"unix:{directory}/{node}/covey.sock", *words]
-            return subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
-
-        def timed(node: str) -> float:
-            start = time.monotonic()
-            covey(node, "exec", "bench", "true")
-            return time.monotonic() - start
-
-        try:
-            subprocess.run([LOCAL_CLUSTER, "up", directory], env=environment, check=True, stdout=subprocess.DEVNULL)
-            covey("a", "vm", "create", "--name", "bench", "--node", "a", "busybox")
-            if not all(node["status"].get("voter") for node in json.loads(covey("b", "node", "ls", "-o", "json"))):
-                raise SystemExit("error: the cluster has not settled")
-            pairs = [(timed("b"), timed("a")) for _pair in range(20 * rounds)]
-        finally:
-            subprocess.run([LOCAL_CLUSTER, "down", directory], env=environment, check=False)
+    with LocalCluster(programs) as cluster:
+        cluster.covey("a", "vm", "create", "--name", "bench", "--node", "a", "busybox")
+        pairs = [[cluster.timed(node, "exec", "bench", "true") for node in "ba"] for _pair in range(20 * rounds)]
     far, near = (milliseconds(times) for times in zip(*pairs, strict=True))
     return [against("exec-forwarded", far, near, "ms", "a local exec", goal="1.3")]
+
+
+# Creates a bridge with a VXLAN to the address $1. Prints the node's only tap, and the bridge that it is on.
+PLAIN_VXLAN = """set -e
+ip link add name plain mtu 1450 up type bridge
+ip link add name plain-vx mtu 1450 master plain up type vxlan id 77 remote "$1" dstport 4789 dev eth0
+tap=$(ip -j link show type tun | jq -r '.[0].ifname')
+echo "$tap" "$(ip -j link show "$tap" | jq -r '.[0].master')"
+"""
+
+
+def overlay(_: None, rounds: int, programs: str) -> list[Figure]:
+    """128 MiB over TCP between VMs on two nodes. Reference: the same VMs on a hand-made VXLAN."""
+    mebibytes = 128
+    with LocalCluster(programs) as cluster:
+        serve = f"mkdir /www; truncate -s {mebibytes}M /www/file; exec httpd -f -h /www"
+        cluster.covey("a", "run", "-d", "--name", "far", "--node", "b", "--wait", "ready", "busybox", "sh", "-c", serve)
+        cluster.covey("a", "vm", "create", "--name", "near", "--node", "a", "busybox")
+        address = json.loads(cluster.covey("a", "vm", "inspect", "far", "-o", "json"))["status"]["addresses"][0]
+        fetch = f"wget -q -O /dev/null http://{address}/file"
+        links = {
+            node: cluster.script("in", node, "sh", "-c", PLAIN_VXLAN, "sh", peer).decode().split()
+            for node, peer in (("a", "192.0.2.2"), ("b", "192.0.2.1"))
+        }
+
+        def rate(is_plain: bool) -> float:
+            for node, (tap, bridge) in links.items():
+                cluster.script("in", node, "ip", "link", "set", tap, "master", "plain" if is_plain else bridge)
+            time.sleep(1)
+            return (mebibytes << 20) / 1e6 / cluster.timed("a", "exec", "near", "sh", "-c", fetch)
+
+        pairs = [(rate(False), rate(True)) for _pair in range(2 * rounds)]
+    ours, plain = (list(rates) for rates in zip(*pairs, strict=True))
+    return [against("overlay", ours, plain, "MB/s", "a hand-made VXLAN", goal="0.9", better="more")]

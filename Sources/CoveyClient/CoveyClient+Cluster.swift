@@ -36,6 +36,11 @@ extension CoveyClient {
         _ = try await repeatable { try await cluster.removeNode(.with { $0.name = name }, options: membershipOptions) }
     }
 
+    /// Begins to replace the cluster's CA.
+    package func rotateCA() async throws {
+        _ = try await once { try await cluster.rotateCA(.init(), options: membershipOptions) }
+    }
+
     /// The daemon's view of its cluster.
     package func clusterStatus() async throws -> ClusterStatus {
         try await repeatable { try ClusterStatus(try await cluster.status(.init(), options: options)) }

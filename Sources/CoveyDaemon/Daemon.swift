@@ -3,6 +3,7 @@ internal import CoveyCatalogs
 internal import CoveyCloudHypervisor
 internal import CoveyControl
 internal import CoveyDoctor
+internal import CoveyEtcdStore
 internal import CoveyFirecracker
 internal import CoveyGuardClient
 internal import CoveyGuestChannel
@@ -98,20 +99,17 @@ package struct Daemon: Sendable {
             : try await OwnMember.start(
                 settings, instance: identity.instance, guardedBy: launcher, faults: FaultSwitch.points(logger),
                 pool: pool)
-        let opening = { @Sendable [settings, logger] in
-            try await StateStore.open(
-                settings.store, at: workerStore ?? member?.address, folder: paths.state, logger: logger
-            ) {
-                // Whoever starts the host's services is not to wait for other hosts.
-                manager.started("waiting for the store: \($0)")
-            }
+        let contact = VoterContact(
+            node: identity.node, files: ClusterFiles(state: paths.state), pool: pool, logger: logger)
+        guard let state = try await openStore(membership, member, at: workerStore, contact, manager) else {
+            await member?.close()
+            return .restart
         }
-        let state = if let member { try await member.support(opening) } else { try await opening() }
         let repositories = try await Repositories.open(state.store, ids: ids, now: now)
         let nodeName = settings.nodeName ?? host.name
         let cluster = try await pool.run { [settings, logger] in
             try LocalClusterHost(
-                membership, node: identity.node, settings: settings, nodes: repositories.nodes,
+                membership, node: identity.node, settings: settings, repositories: repositories,
                 faults: FaultSwitch.points(logger), pool: pool)
         }
         do {
@@ -204,7 +202,8 @@ package struct Daemon: Sendable {
         let report = NodeReport(
             identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: drivers, disks: disks,
             supervisor: guardClient, network: networking.host, membership: membership, member: member)
-        server.remember(try await repositories.nodes.register(try await report.node(conditions, now: now())))
+        let own = try await report.node(conditions, now: now())
+        server.remember(try await repositories.nodes.register(own, isMember: membership != nil))
 
         var loops: [@Sendable () async throws -> Void] = []
         if let member { loops.append { try await member.run(state) } }
@@ -217,11 +216,13 @@ package struct Daemon: Sendable {
             { try await state.store.run() }, { try await state.store.compactRegularly() },
             { try await controllers.run() }, { try await agent.run() },
         ]
-        if let peers {
+        if let peers, let own = cluster.identity {
+            let certificates = CertificateController(
+                host: cluster, identity: own, contact: contact, trust: repositories.trust, peers: peers,
+                member: member?.member)
             let controller = MembershipController(
-                host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, state: state,
-                member: member,
-                pool: pool, logger: logger)
+                host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, certificates: certificates,
+                state: state, member: member, pool: pool, logger: logger)
             loops += [{ try await controller.run() }, { try await server.servePeers(artifacts: shelf) }]
         }
         let ending = Guarded(Ending.stopped)
@@ -254,6 +255,25 @@ package struct Daemon: Sendable {
         try await state.close()
         try await pool.run { try memory.unmountIfUnused() }
         return ending.use { $0 }
+    }
+
+    /// Nil if this node has been removed from its cluster.
+    private func openStore(
+        _ membership: Membership?, _ member: OwnMember?, at workerStore: EtcdAddress?, _ contact: VoterContact,
+        _ manager: ServiceNotification
+    ) async throws -> StateStore? {
+        // Whoever starts the host's services is not to wait for other hosts.
+        let waiting = { @Sendable (error: CoveyError) in manager.started("waiting for the store: \(error)") }
+        let opening = { @Sendable [settings, logger] in
+            try await StateStore.open(
+                settings.store, at: workerStore ?? member?.address, folder: settings.paths.state, logger: logger,
+                waiting: waiting)
+        }
+        let supported = { @Sendable in
+            if let member { try await member.support(opening) } else { try await opening() }
+        }
+        guard let membership else { return try await supported() }
+        return try await contact.open(as: membership, waiting: waiting, supported)
     }
 
     /// Makes the root's folders and its identity where they are missing, and returns its instance: the guard, where

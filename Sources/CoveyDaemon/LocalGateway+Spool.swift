@@ -29,6 +29,18 @@ extension LocalGateway {
         return token
     }
 
+    package func resumeSpool(
+        on node: NodeID, for snapshot: SnapshotID
+    ) async throws -> (spool: SpoolToken, length: Int64) {
+        try await check(node)
+        let token = SpoolToken(token: UploadSpool.token(forCopyOf: snapshot), name: "snapshot")
+        let path = agent.spool.path("\(token)")
+        return try await agent.node.pool.run {
+            try makeFolder(parentFolder(path))
+            return (token, fileExists(path) ? try FileFacts(path).size : 0)
+        }
+    }
+
     package func append(on node: NodeID, to spool: SpoolToken, _ part: SpoolPart, _ bytes: [UInt8]) async throws {
         try await check(node)
         let path = path(spool, part)

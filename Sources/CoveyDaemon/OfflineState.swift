@@ -82,6 +82,7 @@ package struct OfflineState: Sendable {
             try await fill(filling, from: path, pool)
             try faults.reach("restore.filled")
             try await filling.publish(incarnation, of: header, replacing: replaced)
+            try await Self.raiseEpochs(in: store)
         }
         try faults.reach("restore.published")
         let name = try StoreRecord.name(of: address)
@@ -274,6 +275,7 @@ package struct OfflineState: Sendable {
             try await taken.pages { restored.keys += $0.count }
             restored.revision = taken.header.revision
             try await StoreFilling(store).publish(incarnation, of: taken.header, replacing: old.incarnation)
+            try await Self.raiseEpochs(in: store)
             try faults.reach("recovery.published")
             try StoreRecord(store: StoreRecord.own, incarnation: incarnation).save(folder)
         }
@@ -297,6 +299,10 @@ package struct OfflineState: Sendable {
                 try await clock.sleep(for: .milliseconds(200))
             }
         }
+    }
+
+    private static func raiseEpochs(in store: any Store) async throws {
+        try await Repositories.open(store, ids: IdentifierSource(time: Daemon.now), now: Daemon.now).nodes.raiseEpochs()
     }
 
     private static func newIncarnation() -> String {

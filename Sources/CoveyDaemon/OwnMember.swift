@@ -9,7 +9,8 @@ internal import Glibc
 struct OwnMember: Sendable {
     /// Where it is reached.
     let address: EtcdAddress
-    private let member: EtcdMember
+    /// The supervised process.
+    let member: EtcdMember
     private let guardClient: GuardClient
 
     /// Starts it, or takes it over. Nil where the state is kept elsewhere.
@@ -126,9 +127,6 @@ struct OwnMember: Sendable {
     func run(_ state: StateStore) async throws {
         try await member.run(state.store) { state.follow($0) }
     }
-
-    /// Stores the other voters.
-    func refreshOthers() async throws { try await member.refreshOthers() }
 
     /// How far it has come in its cluster.
     var phase: MemberRecord.Phase { member.phase }

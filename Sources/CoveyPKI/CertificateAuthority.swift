@@ -10,8 +10,8 @@ package struct CertificateAuthority: Sendable {
     package typealias KeyPair = (certificate: String, key: String)
 
     private static let day: TimeInterval = 24 * 3600
-    private let certificate: Certificate
-    private let key: P256.Signing.PrivateKey
+    let certificate: Certificate
+    let key: P256.Signing.PrivateKey
     /// Every trusted CA certificate; there are several during a rotation.
     private let bundle: [Certificate]
 
@@ -65,11 +65,8 @@ package struct CertificateAuthority: Sendable {
 
     /// Signs a node's public key, given in PEM form, for use as server and client. Errors: ``ErrorCode/invalid``.
     package func issue(publicKey: String, dnsName: String, now: Date, lifetime: TimeInterval) throws -> String {
-        guard let key = try? P256.Signing.PublicKey(pemRepresentation: publicKey) else {
-            throw CoveyError(.invalid, "the public key is not a P-256 key in PEM form")
-        }
-        return try sign(
-            key, name: "covey node", names: [.dnsName(dnsName)], isServer: true, now: now, lifetime: lifetime)
+        try sign(
+            try PEM.parse(publicKey: publicKey), name: "covey node", names: [.dnsName(dnsName)], isServer: true, now: now, lifetime: lifetime)
     }
 
     private func sign(

@@ -7,15 +7,16 @@ struct GroupIndex: Sendable {
         let group: String
     }
 
-    private struct Member {
-        let node: Int
-        /// The widest domain in which its own required rule tolerates no other member.
-        let exclusive: GroupRule.Domain?
+    /// The node of each member.
+    private struct Members {
+        var all: [Int] = []
+        /// By the widest domain in which a member's own required rule tolerates no other.
+        var exclusive: [GroupRule.Domain: [Int]] = [:]
     }
 
     /// For each kind of domain, the domain of each node as a number below the number of nodes.
     private let domains: [[Int]]
-    private var members: [Key: [Member]] = [:]
+    private var members: [Key: Members] = [:]
 
     init(_ view: ClusterView) {
         domains = GroupRule.Domain.allCases.map { domain in
@@ -38,8 +39,9 @@ struct GroupIndex: Sendable {
         guard let placement = reservation.placement else { return }
         for group in placement.groups {
             let exclusive = placement.spread.filter { $0.group == group && $0.required }.map(\.domain).max()
-            members[Key(tenant: reservation.tenant, group: group), default: []]
-                .append(Member(node: node, exclusive: exclusive))
+            let key = Key(tenant: reservation.tenant, group: group)
+            members[key, default: Members()].all.append(node)
+            if let exclusive { members[key]?.exclusive[exclusive, default: []].append(node) }
         }
     }
 
@@ -47,20 +49,20 @@ struct GroupIndex: Sendable {
     func rules(for demand: Demand) -> GroupRules {
         var rules = GroupRules()
         guard demand.boundTo == nil, let placement = demand.reservation.placement else { return rules }
-        func others(_ group: String) -> [Member] {
-            members[Key(tenant: demand.reservation.tenant, group: group)] ?? []
+        func others(_ group: String) -> Members {
+            members[Key(tenant: demand.reservation.tenant, group: group)] ?? Members()
         }
-        func add(_ rule: GroupRule, spreads: Bool, _ members: [Member]) {
+        func add(_ rule: GroupRule, spreads: Bool, _ members: [Int]) {
             guard !members.isEmpty else { return }
-            rules.add(rule, spreads: spreads, domainOf: domains[rule.domain.index], members: members.map(\.node))
+            rules.add(rule, spreads: spreads, domainOf: domains[rule.domain.index], members: members)
         }
-        for rule in placement.spread { add(rule, spreads: true, others(rule.group)) }
-        for rule in placement.colocate { add(rule, spreads: false, others(rule.group)) }
+        for rule in placement.spread { add(rule, spreads: true, others(rule.group).all) }
+        for rule in placement.colocate { add(rule, spreads: false, others(rule.group).all) }
         for group in placement.groups {
             for domain in GroupRule.Domain.allCases {
                 let rule = GroupRule(group, domain: domain, required: true)
                 if placement.spread.contains(rule) { continue }
-                add(rule, spreads: true, others(group).filter { $0.exclusive == domain })
+                add(rule, spreads: true, others(group).exclusive[domain] ?? [])
             }
         }
         return rules
@@ -96,12 +98,11 @@ struct GroupRules {
     fileprivate mutating func add(_ rule: GroupRule, spreads: Bool, domainOf: [Int], members: [Int]) {
         var counts = [Int32](repeating: 0, count: domainOf.count)
         for node in members { counts[domainOf[node]] += 1 }
-        if penalties.isEmpty { penalties = [Int32](repeating: 0, count: domainOf.count) }
-        for node in domainOf.indices {
-            let count = counts[domainOf[node]]
+        let (before, isRequired) = (penalties, rule.required)
+        penalties = domainOf.indices.map { [counts] node in
+            let (count, sum) = (counts[domainOf[node]], before.isEmpty ? 0 : before[node])
             let penalty = spreads ? count : count == 0 ? 1 : 0
-            guard penalty > 0, penalties[node] != Self.forbidden else { continue }
-            penalties[node] = rule.required ? Self.forbidden : penalties[node] + penalty
+            return sum == Self.forbidden || isRequired && penalty > 0 ? Self.forbidden : sum + penalty
         }
         if rule.required { required.append((Violation(rule: rule, spreads: spreads), domainOf, counts)) }
     }

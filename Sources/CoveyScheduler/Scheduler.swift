@@ -89,26 +89,24 @@ package struct Scheduler: Sendable {
         let (need, isNew, loads) = (demand.need, demand.boundTo == nil, table.loads)
         let strategy = demand.reservation.placement?.strategy ?? .mostAvailable
         let hasImage = table.holders(of: demand)
-        var best: (index: Int, penalty: Int32, rank: Double, score: Double)?
+        var best = (index: -1, penalty: GroupRules.forbidden - 1, rank: -Double.infinity, score: -Double.infinity)
         for index in candidates {
-            let load = loads[index]
-            guard need.fits(in: load.free), !isNew || load.machines < Node.machineLimit else { continue }
             let penalty = rules.penalty(on: index)
-            guard penalty != GroupRules.forbidden, penalty <= best?.penalty ?? .max else { continue }
-            var (rank, score) = (0.0, load.freeShare)
+            if penalty > best.penalty { continue }
+            var (rank, score) = (0.0, loads[index].freeShare)
             switch strategy {
             case .mostAvailable, .manual: break
             case .leastAvailable: score = -score
-            case .roundRobin: rank = -load.lastPlaced
-            case .lowestCost: rank = -load.cost
+            case .roundRobin: rank = -loads[index].lastPlaced
+            case .lowestCost: rank = -loads[index].cost
             }
             if hasImage[index] { score += Self.imageBonus }
-            if let best, penalty == best.penalty, rank < best.rank || rank == best.rank && score <= best.score {
-                continue
-            }
+            if penalty == best.penalty, rank < best.rank || rank == best.rank && score <= best.score { continue }
+            // Checked last, because few nodes get this far.
+            guard need.fits(in: loads[index].free), !isNew || loads[index].machines < Node.machineLimit else { continue }
             best = (index, penalty, rank, score)
         }
-        return best?.index
+        return best.index < 0 ? nil : best.index
     }
 
     private mutating func assume(_ demand: Demand, on index: Int) {

@@ -126,7 +126,7 @@ package final class APIServer: Sendable {
             extra: [PeerService(nodes: repositories.nodes, host: host, artifacts: artifacts)])
         let enrollment = GRPCServer(
             transport: try transport(identity.address.joinPort, verifiesClients: false),
-            services: [EnrollmentService(repositories: repositories, host: host, identity: identity, logger: logger)])
+            services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
         do {
             try await withThrowingDiscardingTaskGroup { group in
                 group.addTask { try await api.serve() }

@@ -46,6 +46,54 @@ import Testing
         #expect(Voters.next([node(1, voter: true), node(2), node(3)], present: [nodeID(1), nodeID(2)]) == nil)
     }
 
+    @Test("removing a node revokes its certificates, and none can be recorded for it afterwards")
+    func revocation() async throws {
+        let repositories = try await open()
+        let (trust, gone) = (repositories.trust, try await repositories.nodes.register(node(1)))
+        try await repositories.nodes.register(node(2))
+        let certificates = (1...3).map { IssuedCertificate(serial: [$0], expiresAt: Timestamp(milliseconds: 2000)) }
+        let expired = IssuedCertificate(serial: [9], expiresAt: Timestamp(milliseconds: 1))
+        try await trust.record([certificates[0], expired], publicKey: "one", of: nodeID(1))
+        try await trust.record([certificates[1]], publicKey: "one", of: nodeID(1))
+        try await trust.record([certificates[2]], publicKey: "two", of: nodeID(2))
+        try await NodeRemoval(gone, from: repositories).perform()
+        #expect(try await trust.revoked() == Array(certificates.prefix(2)))
+        #expect(try await trust.publicKey(of: nodeID(1)) == nil)
+        await #expect(throws: CoveyError.self) { try await trust.record(certificates, publicKey: "one", of: nodeID(1)) }
+        await #expect(throws: CoveyError.self) { try await repositories.nodes.register(node(1), isMember: true) }
+    }
+
+    @Test("a rotation advances when every node has acknowledged its step, and restarts only before it signs")
+    func rotation() async throws {
+        let repositories = try await open()
+        let trust = repositories.trust
+        for number in 1...2 { try await repositories.nodes.register(node(number)) }
+        try await trust.rotate(from: "A", to: "B")
+        let abandoned = try #require(try await trust.rotation())
+        try await trust.rotate(from: "AB", to: "C")
+        var bundles: [String] = []
+        while let step = try await trust.rotation(), bundles.count < 9 {
+            bundles.append(step.bundle)
+            try await trust.acknowledge(step, by: nodeID(1))
+            try await trust.acknowledge(abandoned, by: nodeID(2))
+            #expect(try await trust.rotation()?.step == step.step)
+            if step.step != .trust { try await trust.rotate(from: step.bundle, to: "D") }
+            try await trust.acknowledge(step, by: nodeID(2))
+        }
+        #expect(bundles == ["AC", "AC", "C"])
+    }
+
+    @Test("a restore raises the epochs of a cluster, and of no other store")
+    func epochs() async throws {
+        let nodes = try await open().nodes
+        try await nodes.register(node(1))
+        try await nodes.raiseEpochs()
+        #expect(try await nodes.holdsEpoch(of: nodeID(1)))
+        try await nodes.formCluster(id: "c")
+        try await nodes.raiseEpochs()
+        #expect(try await !nodes.holdsEpoch(of: nodeID(1)))
+    }
+
     @Test("of many hosts that race for a token's last use one gets it, and a refused join uses nothing")
     func token() async throws {
         let repositories = try await open()

@@ -164,6 +164,10 @@ final class FakeGateway: NodeGateway {
         return token
     }
 
+    func resumeSpool(on node: NodeID, for snapshot: SnapshotID) async throws -> (spool: SpoolToken, length: Int64) {
+        (try await openSpool(on: node, name: "snapshot"), 0)
+    }
+
     func append(on node: NodeID, to spool: SpoolToken, _ part: SpoolPart, _ bytes: [UInt8]) async throws {
         state.withLock { $0.spooled[spool.token]?[part, default: []] += bytes }
     }

@@ -20,6 +20,7 @@ extension Covey_V1_ClusterStatus {
         if let text = model.store { store = text }
         nodes = model.nodes.map { Covey_V1_Node($0) }
         warnings = model.warnings
+        rotatingCa = model.rotatingCA
         if let error = model.lastError { lastError = Covey_V1_Error(error) }
     }
 }
@@ -32,6 +33,7 @@ extension ClusterStatus {
         if message.hasStore { store = message.store }
         nodes = try message.nodes.converted { node throws(CoveyError) in try Node(node) }
         warnings = message.warnings
+        rotatingCA = message.rotatingCa
         if message.hasLastError { lastError = try CoveyError(message.lastError) }
     }
 }

@@ -74,6 +74,7 @@ extension EventReason: WireEnumeration {
         case .unhealthy: .unhealthy
         case .expiring: .expiring
         case .idle: .idle
+        case .joinRefused: .joinRefused
         }
     }
 }

@@ -100,6 +100,19 @@ package enum Covey_V1_Cluster: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "RotateCA" metadata.
+        package enum RotateCA: Sendable {
+            /// Request type for "RotateCA".
+            package typealias Input = Covey_V1_RotateCARequest
+            /// Response type for "RotateCA".
+            package typealias Output = Covey_V1_ChangeClusterResponse
+            /// Descriptor for "RotateCA".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Cluster"),
+                method: "RotateCA",
+                type: .unary
+            )
+        }
         /// Namespace for "CreateToken" metadata.
         package enum CreateToken: Sendable {
             /// Request type for "CreateToken".
@@ -147,6 +160,7 @@ package enum Covey_V1_Cluster: Sendable {
             RemoveNode.descriptor,
             Status.descriptor,
             CheckPeers.descriptor,
+            RotateCA.descriptor,
             CreateToken.descriptor,
             ListTokens.descriptor,
             DeleteToken.descriptor
@@ -287,6 +301,24 @@ extension Covey_V1_Cluster {
             request: GRPCCore.StreamingServerRequest<Covey_V1_CheckPeersRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckPeersResponse>
+
+        /// Handle the "RotateCA" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RotateCARequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ChangeClusterResponse` messages.
+        func rotateCA(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RotateCARequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse>
 
         /// Handle the "CreateToken" method.
         ///
@@ -463,6 +495,24 @@ extension Covey_V1_Cluster {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckPeersResponse>
 
+        /// Handle the "RotateCA" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RotateCARequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ChangeClusterResponse` message.
+        func rotateCA(
+            request: GRPCCore.ServerRequest<Covey_V1_RotateCARequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>
+
         /// Handle the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -636,6 +686,24 @@ extension Covey_V1_Cluster {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_CheckPeersResponse
 
+        /// Handle the "RotateCA" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RotateCARequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ChangeClusterResponse` to respond with.
+        func rotateCA(
+            request: Covey_V1_RotateCARequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ChangeClusterResponse
+
         /// Handle the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -763,6 +831,17 @@ extension Covey_V1_Cluster.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Cluster.Method.RotateCA.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RotateCARequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ChangeClusterResponse>(),
+            handler: { request, context in
+                try await self.rotateCA(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Cluster.Method.CreateToken.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateJoinTokenRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateJoinTokenResponse>(),
@@ -861,6 +940,17 @@ extension Covey_V1_Cluster.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckPeersResponse> {
         let response = try await self.checkPeers(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func rotateCA(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RotateCARequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse> {
+        let response = try await self.rotateCA(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -975,6 +1065,19 @@ extension Covey_V1_Cluster.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckPeersResponse> {
         return GRPCCore.ServerResponse<Covey_V1_CheckPeersResponse>(
             message: try await self.checkPeers(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func rotateCA(
+        request: GRPCCore.ServerRequest<Covey_V1_RotateCARequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>(
+            message: try await self.rotateCA(
                 request: request.message,
                 context: context
             ),
@@ -1171,6 +1274,29 @@ extension Covey_V1_Cluster {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CheckPeersResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckPeersResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "RotateCA" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RotateCARequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RotateCARequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ChangeClusterResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func rotateCA<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RotateCARequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RotateCARequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ChangeClusterResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "CreateToken" method.
@@ -1467,6 +1593,40 @@ extension Covey_V1_Cluster {
             )
         }
 
+        /// Call the "RotateCA" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RotateCARequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RotateCARequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ChangeClusterResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func rotateCA<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RotateCARequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RotateCARequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ChangeClusterResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Cluster.Method.RotateCA.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -1743,6 +1903,35 @@ extension Covey_V1_Cluster.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CheckPeersRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CheckPeersResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RotateCA" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RotateCARequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rotateCA<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RotateCARequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.rotateCA(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RotateCARequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ChangeClusterResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2031,6 +2220,39 @@ extension Covey_V1_Cluster.ClientProtocol {
             metadata: metadata
         )
         return try await self.checkPeers(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RotateCA" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Begins to replace the cluster's CA, and revokes all join tokens. `Status` reports the progress.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rotateCA<Result>(
+        _ message: Covey_V1_RotateCARequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RotateCARequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.rotateCA(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -120,6 +120,16 @@ package nonisolated struct Covey_V1_RemoveNodeRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Covey_V1_RotateCARequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Covey_V1_ChangeClusterResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -179,6 +189,9 @@ package nonisolated struct Covey_V1_ClusterStatus: Sendable {
   package var hasLastError: Bool {self._lastError != nil}
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
   package mutating func clearLastError() {self._lastError = nil}
+
+  /// Whether the CA is being replaced.
+  package var rotatingCa: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -483,6 +496,25 @@ nonisolated extension Covey_V1_RemoveNodeRequest: SwiftProtobuf.Message, SwiftPr
   }
 }
 
+nonisolated extension Covey_V1_RotateCARequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RotateCARequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RotateCARequest, rhs: Covey_V1_RotateCARequest) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Covey_V1_ChangeClusterResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ChangeClusterResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
@@ -523,7 +555,7 @@ nonisolated extension Covey_V1_ClusterStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Covey_V1_ClusterStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ClusterStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}id\0\u{1}store\0\u{1}nodes\0\u{1}warnings\0\u{3}last_error\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}id\0\u{1}store\0\u{1}nodes\0\u{1}warnings\0\u{3}last_error\0\u{3}rotating_ca\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -537,6 +569,7 @@ nonisolated extension Covey_V1_ClusterStatus: SwiftProtobuf.Message, SwiftProtob
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.nodes) }()
       case 5: try { try decoder.decodeRepeatedStringField(value: &self.warnings) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.rotatingCa) }()
       default: break
       }
     }
@@ -565,6 +598,9 @@ nonisolated extension Covey_V1_ClusterStatus: SwiftProtobuf.Message, SwiftProtob
     try { if let v = self._lastError {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    if self.rotatingCa != false {
+      try visitor.visitSingularBoolField(value: self.rotatingCa, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -575,6 +611,7 @@ nonisolated extension Covey_V1_ClusterStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.nodes != rhs.nodes {return false}
     if lhs.warnings != rhs.warnings {return false}
     if lhs._lastError != rhs._lastError {return false}
+    if lhs.rotatingCa != rhs.rotatingCa {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

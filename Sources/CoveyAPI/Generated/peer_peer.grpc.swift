@@ -48,10 +48,24 @@ package enum Covey_Peer_Enrollment: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "CheckIn" metadata.
+        package enum CheckIn: Sendable {
+            /// Request type for "CheckIn".
+            package typealias Input = Covey_Peer_CheckInRequest
+            /// Response type for "CheckIn".
+            package typealias Output = Covey_Peer_CheckInResponse
+            /// Descriptor for "CheckIn".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Enrollment"),
+                method: "CheckIn",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.peer.Enrollment" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetCA.descriptor,
-            Enroll.descriptor
+            Enroll.descriptor,
+            CheckIn.descriptor
         ]
     }
 }
@@ -117,6 +131,24 @@ extension Covey_Peer_Enrollment {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_EnrollRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_EnrollResponse>
+
+        /// Handle the "CheckIn" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_CheckInRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_CheckInResponse` messages.
+        func checkIn(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_CheckInRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_CheckInResponse>
     }
 
     /// Service protocol for the "covey.peer.Enrollment" service.
@@ -166,6 +198,24 @@ extension Covey_Peer_Enrollment {
             request: GRPCCore.ServerRequest<Covey_Peer_EnrollRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_Peer_EnrollResponse>
+
+        /// Handle the "CheckIn" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckInRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_CheckInResponse` message.
+        func checkIn(
+            request: GRPCCore.ServerRequest<Covey_Peer_CheckInRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_CheckInResponse>
     }
 
     /// Simple service protocol for the "covey.peer.Enrollment" service.
@@ -213,6 +263,24 @@ extension Covey_Peer_Enrollment {
             request: Covey_Peer_EnrollRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_Peer_EnrollResponse
+
+        /// Handle the "CheckIn" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_CheckInRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_CheckInResponse` to respond with.
+        func checkIn(
+            request: Covey_Peer_CheckInRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_CheckInResponse
     }
 }
 
@@ -237,6 +305,17 @@ extension Covey_Peer_Enrollment.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_EnrollResponse>(),
             handler: { request, context in
                 try await self.enroll(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_Peer_Enrollment.Method.CheckIn.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CheckInRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CheckInResponse>(),
+            handler: { request, context in
+                try await self.checkIn(
                     request: request,
                     context: context
                 )
@@ -269,6 +348,17 @@ extension Covey_Peer_Enrollment.ServiceProtocol {
         )
         return GRPCCore.StreamingServerResponse(single: response)
     }
+
+    package func checkIn(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_CheckInRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_CheckInResponse> {
+        let response = try await self.checkIn(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
 }
 
 // Default implementation of methods from 'ServiceProtocol'.
@@ -293,6 +383,19 @@ extension Covey_Peer_Enrollment.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_Peer_EnrollResponse> {
         return GRPCCore.ServerResponse<Covey_Peer_EnrollResponse>(
             message: try await self.enroll(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func checkIn(
+        request: GRPCCore.ServerRequest<Covey_Peer_CheckInRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_CheckInResponse> {
+        return GRPCCore.ServerResponse<Covey_Peer_CheckInResponse>(
+            message: try await self.checkIn(
                 request: request.message,
                 context: context
             ),
@@ -358,6 +461,29 @@ extension Covey_Peer_Enrollment {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_EnrollResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_EnrollResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "CheckIn" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckInRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_CheckInRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_CheckInResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func checkIn<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CheckInRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CheckInRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_CheckInResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckInResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -448,6 +574,40 @@ extension Covey_Peer_Enrollment {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "CheckIn" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_CheckInRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_CheckInRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_CheckInResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func checkIn<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_CheckInRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CheckInRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_CheckInResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckInResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_Peer_Enrollment.Method.CheckIn.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -507,6 +667,35 @@ extension Covey_Peer_Enrollment.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_EnrollRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_EnrollResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CheckIn" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_CheckInRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func checkIn<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_CheckInRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckInResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.checkIn(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CheckInRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CheckInResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -581,6 +770,39 @@ extension Covey_Peer_Enrollment.ClientProtocol {
             onResponse: handleResponse
         )
     }
+
+    /// Call the "CheckIn" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Tells a node whether it is still a member, and renews its certificate. It works after that has expired.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func checkIn<Result>(
+        _ message: Covey_Peer_CheckInRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_CheckInResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_CheckInRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.checkIn(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
 }
 
 // MARK: - covey.peer.Peers
@@ -592,19 +814,6 @@ package enum Covey_Peer_Peers: Sendable {
     package static let descriptor = GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers")
     /// Namespace for method metadata.
     package enum Method: Sendable {
-        /// Namespace for "Renew" metadata.
-        package enum Renew: Sendable {
-            /// Request type for "Renew".
-            package typealias Input = Covey_Peer_RenewRequest
-            /// Response type for "Renew".
-            package typealias Output = Covey_Peer_RenewResponse
-            /// Descriptor for "Renew".
-            package static let descriptor = GRPCCore.MethodDescriptor(
-                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
-                method: "Renew",
-                type: .unary
-            )
-        }
         /// Namespace for "GetCAKey" metadata.
         package enum GetCAKey: Sendable {
             /// Request type for "GetCAKey".
@@ -646,7 +855,6 @@ package enum Covey_Peer_Peers: Sendable {
         }
         /// Descriptors for all methods in the "covey.peer.Peers" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
-            Renew.descriptor,
             GetCAKey.descriptor,
             ListFiles.descriptor,
             ReadFile.descriptor
@@ -680,24 +888,6 @@ extension Covey_Peer_Peers {
     /// >
     /// > Served to nodes only, with mutual TLS.
     package protocol StreamingServiceProtocol: GRPCCore.RegistrableRPCService {
-        /// Handle the "Renew" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Signs the caller's public key again.
-        ///
-        /// - Parameters:
-        ///   - request: A streaming request of `Covey_Peer_RenewRequest` messages.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A streaming response of `Covey_Peer_RenewResponse` messages.
-        func renew(
-            request: GRPCCore.StreamingServerRequest<Covey_Peer_RenewRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_RenewResponse>
-
         /// Handle the "GetCAKey" method.
         ///
         /// > Source IDL Documentation:
@@ -765,24 +955,6 @@ extension Covey_Peer_Peers {
     /// >
     /// > Served to nodes only, with mutual TLS.
     package protocol ServiceProtocol: Covey_Peer_Peers.StreamingServiceProtocol {
-        /// Handle the "Renew" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Signs the caller's public key again.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Covey_Peer_RenewRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A response containing a single `Covey_Peer_RenewResponse` message.
-        func renew(
-            request: GRPCCore.ServerRequest<Covey_Peer_RenewRequest>,
-            context: GRPCCore.ServerContext
-        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_RenewResponse>
-
         /// Handle the "GetCAKey" method.
         ///
         /// > Source IDL Documentation:
@@ -848,24 +1020,6 @@ extension Covey_Peer_Peers {
     /// >
     /// > Served to nodes only, with mutual TLS.
     package protocol SimpleServiceProtocol: Covey_Peer_Peers.ServiceProtocol {
-        /// Handle the "Renew" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Signs the caller's public key again.
-        ///
-        /// - Parameters:
-        ///   - request: A `Covey_Peer_RenewRequest` message.
-        ///   - context: Context providing information about the RPC.
-        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
-        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
-        ///     to an internal error.
-        /// - Returns: A `Covey_Peer_RenewResponse` to respond with.
-        func renew(
-            request: Covey_Peer_RenewRequest,
-            context: GRPCCore.ServerContext
-        ) async throws -> Covey_Peer_RenewResponse
-
         /// Handle the "GetCAKey" method.
         ///
         /// > Source IDL Documentation:
@@ -928,17 +1082,6 @@ extension Covey_Peer_Peers {
 extension Covey_Peer_Peers.StreamingServiceProtocol {
     package func registerMethods<Transport>(with router: inout GRPCCore.RPCRouter<Transport>) where Transport: GRPCCore.ServerTransport {
         router.registerHandler(
-            forMethod: Covey_Peer_Peers.Method.Renew.descriptor,
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_RenewRequest>(),
-            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_RenewResponse>(),
-            handler: { request, context in
-                try await self.renew(
-                    request: request,
-                    context: context
-                )
-            }
-        )
-        router.registerHandler(
             forMethod: Covey_Peer_Peers.Method.GetCAKey.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_GetCAKeyRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_GetCAKeyResponse>(),
@@ -977,17 +1120,6 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
 // Default implementation of streaming methods from 'StreamingServiceProtocol'.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Covey_Peer_Peers.ServiceProtocol {
-    package func renew(
-        request: GRPCCore.StreamingServerRequest<Covey_Peer_RenewRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_RenewResponse> {
-        let response = try await self.renew(
-            request: GRPCCore.ServerRequest(stream: request),
-            context: context
-        )
-        return GRPCCore.StreamingServerResponse(single: response)
-    }
-
     package func getCAKey(
         request: GRPCCore.StreamingServerRequest<Covey_Peer_GetCAKeyRequest>,
         context: GRPCCore.ServerContext
@@ -1025,19 +1157,6 @@ extension Covey_Peer_Peers.ServiceProtocol {
 // Default implementation of methods from 'ServiceProtocol'.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Covey_Peer_Peers.SimpleServiceProtocol {
-    package func renew(
-        request: GRPCCore.ServerRequest<Covey_Peer_RenewRequest>,
-        context: GRPCCore.ServerContext
-    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_RenewResponse> {
-        return GRPCCore.ServerResponse<Covey_Peer_RenewResponse>(
-            message: try await self.renew(
-                request: request.message,
-                context: context
-            ),
-            metadata: [:]
-        )
-    }
-
     package func getCAKey(
         request: GRPCCore.ServerRequest<Covey_Peer_GetCAKeyRequest>,
         context: GRPCCore.ServerContext
@@ -1095,29 +1214,6 @@ extension Covey_Peer_Peers {
     /// >
     /// > Served to nodes only, with mutual TLS.
     package protocol ClientProtocol: Sendable {
-        /// Call the "Renew" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Signs the caller's public key again.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Covey_Peer_RenewRequest` message.
-        ///   - serializer: A serializer for `Covey_Peer_RenewRequest` messages.
-        ///   - deserializer: A deserializer for `Covey_Peer_RenewResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        func renew<Result>(
-            request: GRPCCore.ClientRequest<Covey_Peer_RenewRequest>,
-            serializer: some GRPCCore.MessageSerializer<Covey_Peer_RenewRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_RenewResponse>,
-            options: GRPCCore.CallOptions,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_RenewResponse>) async throws -> Result
-        ) async throws -> Result where Result: Sendable
-
         /// Call the "GetCAKey" method.
         ///
         /// > Source IDL Documentation:
@@ -1206,40 +1302,6 @@ extension Covey_Peer_Peers {
         ///   - client: A `GRPCCore.GRPCClient` providing a communication channel to the service.
         package init(wrapping client: GRPCCore.GRPCClient<Transport>) {
             self.client = client
-        }
-
-        /// Call the "Renew" method.
-        ///
-        /// > Source IDL Documentation:
-        /// >
-        /// > Signs the caller's public key again.
-        ///
-        /// - Parameters:
-        ///   - request: A request containing a single `Covey_Peer_RenewRequest` message.
-        ///   - serializer: A serializer for `Covey_Peer_RenewRequest` messages.
-        ///   - deserializer: A deserializer for `Covey_Peer_RenewResponse` messages.
-        ///   - options: Options to apply to this RPC.
-        ///   - handleResponse: A closure which handles the response and returns its result to
-        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-        ///       already finished.
-        /// - Returns: The result of `handleResponse`.
-        package func renew<Result>(
-            request: GRPCCore.ClientRequest<Covey_Peer_RenewRequest>,
-            serializer: some GRPCCore.MessageSerializer<Covey_Peer_RenewRequest>,
-            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_RenewResponse>,
-            options: GRPCCore.CallOptions = .defaults,
-            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_RenewResponse>) async throws -> Result = { response in
-                try response.message
-            }
-        ) async throws -> Result where Result: Sendable {
-            try await self.client.unary(
-                request: request,
-                descriptor: Covey_Peer_Peers.Method.Renew.descriptor,
-                serializer: serializer,
-                deserializer: deserializer,
-                options: options,
-                onResponse: handleResponse
-            )
         }
 
         /// Call the "GetCAKey" method.
@@ -1347,35 +1409,6 @@ extension Covey_Peer_Peers {
 // Helpers providing default arguments to 'ClientProtocol' methods.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Covey_Peer_Peers.ClientProtocol {
-    /// Call the "Renew" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Signs the caller's public key again.
-    ///
-    /// - Parameters:
-    ///   - request: A request containing a single `Covey_Peer_RenewRequest` message.
-    ///   - options: Options to apply to this RPC.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    package func renew<Result>(
-        request: GRPCCore.ClientRequest<Covey_Peer_RenewRequest>,
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_RenewResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        try await self.renew(
-            request: request,
-            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_RenewRequest>(),
-            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_RenewResponse>(),
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "GetCAKey" method.
     ///
     /// > Source IDL Documentation:
@@ -1465,39 +1498,6 @@ extension Covey_Peer_Peers.ClientProtocol {
 // Helpers providing sugared APIs for 'ClientProtocol' methods.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Covey_Peer_Peers.ClientProtocol {
-    /// Call the "Renew" method.
-    ///
-    /// > Source IDL Documentation:
-    /// >
-    /// > Signs the caller's public key again.
-    ///
-    /// - Parameters:
-    ///   - message: request message to send.
-    ///   - metadata: Additional metadata to send, defaults to empty.
-    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
-    ///   - handleResponse: A closure which handles the response and returns its result to
-    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
-    ///       already finished.
-    /// - Returns: The result of `handleResponse`.
-    package func renew<Result>(
-        _ message: Covey_Peer_RenewRequest,
-        metadata: GRPCCore.Metadata = [:],
-        options: GRPCCore.CallOptions = .defaults,
-        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_RenewResponse>) async throws -> Result = { response in
-            try response.message
-        }
-    ) async throws -> Result where Result: Sendable {
-        let request = GRPCCore.ClientRequest<Covey_Peer_RenewRequest>(
-            message: message,
-            metadata: metadata
-        )
-        return try await self.renew(
-            request: request,
-            options: options,
-            onResponse: handleResponse
-        )
-    }
-
     /// Call the "GetCAKey" method.
     ///
     /// > Source IDL Documentation:

@@ -12,9 +12,6 @@ internal import Synchronization
 
 /// The membership of this host. A change is stored in its files, and takes effect when the daemon has restarted.
 final class LocalClusterHost: ClusterHost {
-    /// How long a node's certificate lasts. It is renewed after half of that.
-    static let certificateLifetime: TimeInterval = 90 * 24 * 3600
-
     /// What the daemon started with.
     let membership: Membership?
     let files: ClusterFiles
@@ -22,6 +19,7 @@ final class LocalClusterHost: ClusterHost {
     private let node: NodeID
     private let configuredStore: String?
     private let nodes: Nodes
+    private let trust: NodeTrust
     private let faults: FaultPoints
     private let pool: BlockingPool
     private let certificate: Guarded<String>
@@ -29,12 +27,12 @@ final class LocalClusterHost: ClusterHost {
     /// The stored change that the daemon is about to restart for.
     private let next = Mutex<Membership?>(nil)
     private let turns = Turns<Int>()
-    private let (restarts, restart) = AsyncStream<Void>.makeStream()
+    private let (restarts, restartRequests) = AsyncStream<Void>.makeStream()
 
     /// Reads files, so it must run on a blocking pool.
     init(
-        _ membership: Membership?, node: NodeID, settings: DaemonSettings, nodes: Nodes, faults: FaultPoints,
-        pool: BlockingPool
+        _ membership: Membership?, node: NodeID, settings: DaemonSettings, repositories: Repositories,
+        faults: FaultPoints, pool: BlockingPool
     ) throws {
         let files = ClusterFiles(state: settings.paths.state)
         let certificate = Guarded(membership == nil ? "" : try readText(files.certificate))
@@ -48,7 +46,8 @@ final class LocalClusterHost: ClusterHost {
         self.files = files
         self.certificate = certificate
         self.node = node
-        self.nodes = nodes
+        nodes = repositories.nodes
+        trust = repositories.trust
         self.faults = faults
         self.pool = pool
         configuredStore = settings.store
@@ -91,13 +90,22 @@ final class LocalClusterHost: ClusterHost {
     /// Stores a change and has the daemon restart, unless it is about to already.
     func change(to membership: Membership) async throws { try await turns.run(0) { try await commit(membership) } }
 
-    /// Stores the voters' current etcd endpoints for the next start.
-    func remember(endpoints: [String]) async throws {
+    /// Has the daemon restart with the membership that is stored.
+    func restart() async throws {
+        try await turns.run(0) {
+            if let stored = try await pool.run({ [files] in try files.load() }) { try await commit(stored) }
+        }
+    }
+
+    /// Stores the voters' current addresses and etcd endpoints.
+    func remember(voters: [String], endpoints: [String]) async throws {
         try await turns.run(0) {
             guard !isChanging else { return }
             try await pool.run { [files] in
-                guard var stored = try files.load(), stored.endpoints != endpoints else { return }
-                stored.endpoints = endpoints
+                guard var stored = try files.load(), (stored.voters, stored.endpoints) != (voters, endpoints) else {
+                    return
+                }
+                (stored.voters, stored.endpoints) = (voters, endpoints)
                 try files.save(stored)
             }
         }
@@ -125,7 +133,7 @@ final class LocalClusterHost: ClusterHost {
                 try files.write(text: pair.0, to: files.ca)
                 try files.write(text: pair.1, to: files.caKey)
                 try files.write(text: PEM.newKey(), to: files.key)
-                let certificate = try Self.issue(try PEM.publicKey(of: try readText(files.key)), for: node, files)
+                let certificate = try LocalSigner.sign(try PEM.publicKey(of: try readText(files.key)), for: node, files)
                 try files.write(text: certificate, to: files.certificate)
                 try removeFile(files.failure)
             }
@@ -163,7 +171,8 @@ final class LocalClusterHost: ClusterHost {
             try await commit(
                 Membership(
                     phase: sharesStore ? .member : .joining, cluster: enrollment.cluster, address: address,
-                    isVoter: hasMember, store: enrollment.store, endpoints: enrollment.endpoints))
+                    isVoter: hasMember, store: enrollment.store, endpoints: enrollment.endpoints,
+                    voters: [enrollment.voter]))
         }
     }
 
@@ -191,21 +200,9 @@ final class LocalClusterHost: ClusterHost {
         }
     }
 
-    func issue(publicKey: String, for node: NodeID) async throws -> String {
-        try checkVoter()
-        return try await pool.run { [files] in try Self.issue(publicKey, for: node, files) }
-    }
-
-    func caKey() async throws -> String {
-        try checkVoter()
-        return try await pool.run { [files] in try readText(files.caKey) }
-    }
-
-    private static func issue(_ publicKey: String, for node: NodeID, _ files: ClusterFiles) throws -> String {
-        try CertificateAuthority((try readText(files.ca), try readText(files.caKey)), path: files.ca)
-            .issue(
-                publicKey: publicKey, dnsName: NodeIdentity.dnsName(of: node), now: Date(),
-                lifetime: certificateLifetime)
+    func signer() throws -> any ClusterSigner {
+        guard let membership, membership.isVoter else { throw CoveyError(.unavailable, "this node is not a voter") }
+        return LocalSigner(cluster: membership.cluster, files: files, trust: trust, pool: pool)
     }
 
     private func commit(_ membership: Membership) async throws {
@@ -213,11 +210,7 @@ final class LocalClusterHost: ClusterHost {
         try await pool.run { [files] in try files.save(membership) }
         next.withLock { $0 = membership }
         try faults.reach("cluster.intended")
-        restart.yield()
-    }
-
-    private func checkVoter() throws(CoveyError) {
-        guard membership?.isVoter == true else { throw CoveyError(.unavailable, "this node is not a voter") }
+        restartRequests.yield()
     }
 
     private func checkStandalone(_ address: NodeAddress, needsEtcd: Bool) throws {

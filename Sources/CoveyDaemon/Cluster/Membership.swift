@@ -1,5 +1,6 @@
 internal import CoveyEtcdStore
 internal import CoveyModel
+internal import CoveyPKI
 internal import CoveySystem
 internal import FoundationEssentials
 
@@ -27,6 +28,8 @@ struct Membership: Hashable, Codable, Sendable {
     var store: String?
     /// The voters' etcd endpoints, as last seen.
     var endpoints: [String] = []
+    /// The addresses of the other voters, as last seen.
+    @EmptyWhenAbsent var voters: [String] = []
 
     /// Whether the node acts as a voter. With an external etcd it has no member.
     func votes(with member: OwnMember?) -> Bool { isVoter && member?.phase ?? .voting == .voting }
@@ -76,6 +79,18 @@ struct ClusterFiles: Sendable {
         try makeFolder(path, mode: 0o700)
         try writeFileAtomically(file, Array(text.utf8))
     }
+
+    /// The key of a CA that a rotation introduces.
+    func nextKey(of certificate: String) throws -> String {
+        "\(path)/next/\(try PEM.issued(certificate).serial.map { String($0, radix: 16) }.joined()).key"
+    }
+
+    func write(nextKey key: String, of certificate: String) throws {
+        try makeFolder("\(path)/next", mode: 0o700)
+        try write(text: key, to: try nextKey(of: certificate))
+    }
+
+    func removeNextKeys() throws { try removeTree("\(path)/next") }
 
     /// Makes the root standalone. The record goes first, so that it never outlives the keys.
     func remove() throws {

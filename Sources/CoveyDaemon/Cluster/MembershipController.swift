@@ -1,10 +1,8 @@
 internal import CoveyEtcdStore
 internal import CoveyModel
-internal import CoveyPKI
 internal import CoveyServer
 internal import CoveyStore
 internal import CoveySystem
-internal import FoundationEssentials
 internal import Logging
 
 /// Keeps this node in the role that the cluster has given it, with a valid certificate and the voters' endpoints.
@@ -13,6 +11,7 @@ struct MembershipController: Sendable {
     let node: NodeID
     let nodes: Nodes
     let peers: PeerPool
+    let certificates: CertificateController
     let state: StateStore
     let member: OwnMember?
     let pool: BlockingPool
@@ -23,15 +22,18 @@ struct MembershipController: Sendable {
         let clock = StoreClock()
         while true {
             do {
-                try await renewCertificate()
+                try await certificates.renewIfDue()
                 let listing = try await nodes.list()
-                let isSettled = try await reconcile(listing)
+                var isSettled = try await reconcile(listing)
+                if !host.isChanging, try await !certificates.reconcile() { isSettled = false }
                 try await nodes.waitForChange(
                     after: listing.revision, until: clock.elapsed() + .milliseconds(isSettled ? 30_000 : 250),
                     clock: clock)
             } catch {
                 try Task.checkCancellation()
                 logger.warning("cannot reconcile this node's membership", metadata: ["error": "\(error)"])
+                // etcd refuses a node that was removed while it was cut off.
+                if await certificates.contact.isRemoved() { try await host.reset() }
                 try await clock.sleep(clock.elapsed() + .seconds(2))
             }
         }
@@ -49,10 +51,15 @@ struct MembershipController: Sendable {
         let endpoints = listing.items.compactMap(\.status.etcd).sorted()
         if !endpoints.isEmpty {
             membership.endpoints = endpoints
-            try await host.remember(endpoints: endpoints)
             if member == nil { state.follow(try EtcdEndpoint.list(endpoints)) }
         }
-        if membership.isVoter, !own.spec.voter || member?.phase == .removed {
+        membership.voters = listing.items.filter { $0.status.voter && $0.metadata.id != node }
+            .compactMap { $0.status.address?.description }.sorted()
+        try await host.remember(voters: membership.voters, endpoints: membership.endpoints)
+        if try await !nodes.holdsEpoch(of: node) {
+            logger.notice("this node's epoch has changed")
+            try await host.restart()
+        } else if membership.isVoter, !own.spec.voter || member?.phase == .removed {
             // A member that was removed, as by a restore elsewhere, starts again as a new one.
             membership.phase = .demoting
             try await host.change(to: membership)
@@ -64,21 +71,9 @@ struct MembershipController: Sendable {
         } else {
             let (votes, endpoint) = (membership.votes(with: member), member?.votingEndpoint)
             try await nodes.updateStatus(node) { ($0.voter, $0.etcd) = (votes, endpoint) }
-            try await member?.refreshOthers()
+            try await member?.member.refreshOthers()
             return votes == membership.isVoter
         }
         return true
-    }
-
-    private func renewCertificate() async throws {
-        guard let identity = host.identity,
-            try PEM.expiry(of: identity.certificate()) < Date() + LocalClusterHost.certificateLifetime / 2
-        else { return }
-        let publicKey = try PEM.publicKey(of: identity.key)
-        let renewed =
-            identity.isVoter
-            ? try await host.issue(publicKey: publicKey, for: node) : try await peers.renew(publicKey: publicKey)
-        try await host.use(certificate: renewed)
-        logger.notice("renewed this node's certificate")
     }
 }

@@ -25,7 +25,10 @@ struct MembershipTransition {
         case .joining: try await setStateAside()
         case .demoting:
             try await retireMember(leaves: true)
-            try await pool.run { try removeFile(files.caKey) }
+            try await pool.run {
+                try removeFile(files.caKey)
+                try files.removeNextKeys()
+            }
             membership.isVoter = false
         case .leaving:
             try await retireMember(leaves: false)

@@ -76,27 +76,6 @@ extension EtcdMember {
         for id in progress.look(learners, at: now) { try await own.remove(id) }
     }
 
-    /// A member reads authorities at its start alone: it is started again where they are others, one after the other.
-    private func renewTrust(_ store: any Store) async throws {
-        let record = try await stored()
-        let now = try await pool.run { [self] in try certificates(nil).trusted() }
-        guard let started = record.trusted, started != now else { return }
-        let election = Election(
-            store: store, name: "etcd-authorities", candidate: record.name, seconds: 30)
-        try await election.lead { [self] _ in
-            // Whoever looks after its life starts it again.
-            try await supervisor.signal(Self.process, 15)
-            let own = EtcdAdministration(record.near, tls: folder.tls, patience: .seconds(3))
-            defer { own.close() }
-            try await eventually("restarting the etcd member") {
-                guard try await self.stored().trusted == now else {
-                    throw CoveyError(.unavailable, "the etcd member has not restarted yet")
-                }
-                try await own.settle()
-            }
-        }
-    }
-
     /// One member after the other, the leader last.
     private func giveBack(_ own: EtcdAdministration, _ store: any Store) async throws {
         let status = try await own.status()

@@ -3,6 +3,7 @@ internal import CoveyPKI
 internal import CoveySystem
 internal import Crypto
 internal import FoundationEssentials
+internal import Glibc
 
 /// The certificates of a member of our own: an authority that is made once, and certificates for the member and for
 /// us that are made anew long before they end. The member reads its own at each connection.
@@ -53,10 +54,32 @@ struct MemberCertificates: Sendable {
         try write("ca.pem", certificates, isOfMember: true)
     }
 
-    /// The digest of the authorities, which a member reads at its start alone.
+    /// A digest that changes when the member must restart: it reads the CAs only at its start, and applies the CRL
+    /// only to new connections.
     func trusted() throws -> String {
-        SHA256.hash(data: Array(try readText("\(place)/ca.pem").utf8))
+        SHA256.hash(data: Array(try (readText("\(place)/ca.pem") + revokedSerials()).utf8))
             .map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    }
+
+    /// The member's own certificate and its daemon's.
+    func own() throws -> [IssuedCertificate] {
+        try ["member", "client"].map { try PEM.issued(try readText("\(place)/\($0).pem")) }
+    }
+
+    /// Replaces the CRL, unless it lists these certificates already.
+    func revoke(_ certificates: [IssuedCertificate]) throws {
+        let serials = certificates.map { "\($0.serial)\n" }.joined()
+        guard try serials != revokedSerials() || !fileExists("\(place)/revoked.crl") else { return }
+        let ca = try CertificateAuthority(try read("ca"), path: "\(place)/ca.pem")
+        try write("revoked.new", bytes: try ca.revocationList(certificates), isOfMember: true)
+        // etcd reads it at every handshake, so it must never be root's.
+        try check("rename", place) { Glibc.rename("\(place)/revoked.new", "\(place)/revoked.crl") }
+        try syncFolder(place)
+        try write("revoked.txt", serials, isOfMember: false)
+    }
+
+    private func revokedSerials() throws -> String {
+        fileExists("\(place)/revoked.txt") ? try readText("\(place)/revoked.txt") : ""
     }
 
     /// Issues the certificates that are missing or past half of their lifetime. Returns whether there were any.
@@ -67,6 +90,8 @@ struct MemberCertificates: Sendable {
             try write("ca.pem", created.certificate, isOfMember: true)
         }
         let ca = try CertificateAuthority(try read("ca"), path: "\(place)/ca.pem")
+        // etcd refuses every connection if the file is missing.
+        if !fileExists("\(place)/revoked.crl") { try revoke([]) }
         let address = host.flatMap { IPAddress($0) }
         var issued = false
         for (name, isMember) in [("member", true), ("client", false)] {
@@ -87,7 +112,11 @@ struct MemberCertificates: Sendable {
     }
 
     private func write(_ name: String, _ text: String, isOfMember: Bool) throws {
-        try writeFileAtomically("\(place)/\(name)", Array(text.utf8))
+        try write(name, bytes: Array(text.utf8), isOfMember: isOfMember)
+    }
+
+    private func write(_ name: String, bytes: [UInt8], isOfMember: Bool) throws {
+        try writeFileAtomically("\(place)/\(name)", bytes)
         if isOfMember { try folder.give("\(place)/\(name)") }
     }
 }

@@ -115,6 +115,7 @@ package struct MemberFolder: Hashable, Sendable {
             "--initial-cluster-token", member.token, "--cert-file", "pki/member.pem", "--key-file", "pki/member.key",
             "--trusted-ca-file", "pki/ca.pem", "--client-cert-auth", "--peer-cert-file", "pki/member.pem",
             "--peer-key-file", "pki/member.key", "--peer-trusted-ca-file", "pki/ca.pem", "--peer-client-cert-auth",
+            "--client-crl-file", "pki/revoked.crl", "--peer-crl-file", "pki/revoked.crl",
             "--pre-vote", "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1h",
             "--snapshot-count", "10000", "--quota-backend-bytes", "\(quota.bytes)",
             "--logger", "zap", "--log-outputs", "stderr", "--log-level", "warn",

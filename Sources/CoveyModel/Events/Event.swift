@@ -86,12 +86,14 @@ package enum EventReason: String, Codable, Sendable, CaseIterable {
     case expiring
     /// A machine is stopped since nobody used it.
     case idle
+    /// A host was not admitted to the cluster.
+    case joinRefused
 
     /// Whether somebody should look.
     package var isWarning: Bool {
         switch self {
         case .crashed, .restarting, .startFailed, .imageFailed, .operationFailed, .egressDenied, .unhealthy,
-            .expiring:
+            .expiring, .joinRefused:
             true
         case .created, .scheduled, .started, .ready, .stopped, .deleted, .imageReady, .volumeAttached,
             .volumeDetached, .conditionChanged, .paused, .resumed, .healthy, .idle:

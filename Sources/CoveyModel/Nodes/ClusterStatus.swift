@@ -20,6 +20,8 @@ package struct ClusterStatus: Hashable, Codable, Sendable {
     package var warnings: [String] = []
     /// Why the last `cluster init` was rolled back.
     package var lastError: CoveyError?
+    /// Whether the CA is being replaced.
+    @FalseWhenAbsent package var rotatingCA = false
 
     /// A status without nodes.
     package init(state: State) { self.state = state }

@@ -42,7 +42,7 @@ final class NodeServices: Sendable {
             node, records: repositories.snapshots, disks: host.disks, layers: layers,
             memories: SnapshotMemories(node, drivers: drivers))
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
-        spool = UploadSpool(node: node, images: repositories.images, kernels: repositories.kernels)
+        spool = UploadSpool(node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)
         builder = ArtifactBuilder(
             node, spool: spool, records: repositories.images, images: host.images, kernels: host.kernels,
             catalogs: host.catalogs, cloner: cloner)

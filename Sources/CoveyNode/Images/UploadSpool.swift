@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
 
@@ -10,6 +10,10 @@ package struct UploadSpool: Sendable {
     let node: NodeContext
     let images: Images
     let kernels: Kernels
+    let snapshots: Snapshots
+
+    /// The token of the partial copy of another node's snapshot, which is kept while that snapshot exists.
+    package static func token(forCopyOf snapshot: SnapshotID) -> String { "copy-\(snapshot)" }
 
     /// The directory of one upload. For another kind of source, it does not exist.
     package func directory(_ source: String) -> String {
@@ -30,7 +34,9 @@ package struct UploadSpool: Sendable {
         let kernels = try await kernels.list()
         let images = try await images.list()
         guard kernels.setAside.isEmpty, images.setAside.isEmpty else { return }
+        let copies = try await snapshots.list().items.map { Self.prefix + Self.token(forCopyOf: $0.metadata.id) }
         let needed = Set(kernels.items.flatMap { inputs(of: $0) }).union(images.items.flatMap { inputs(of: $0) })
+            .union(copies.map(directory))
         let spool = parentFolder(directory(""))
         try await node.pool.run {
             for name in fileExists(spool) ? try listFolder(spool) : [] where !needed.contains("\(spool)/\(name)") {

@@ -101,6 +101,7 @@ package enum MethodRules {
         "covey.v1.Cluster/RemoveNode": .host(Permission(.node, .delete)),
         "covey.v1.Cluster/Status": .host(Permission(.node, .read)),
         "covey.v1.Cluster/CheckPeers": .host(Permission(.node, .read)),
+        "covey.v1.Cluster/RotateCA": .host(Permission(.node, .create)),
         "covey.v1.Cluster/CreateToken": .host(Permission(.node, .create)),
         "covey.v1.Cluster/ListTokens": .host(Permission(.node, .read)),
         "covey.v1.Cluster/DeleteToken": .host(Permission(.node, .delete)),
@@ -111,7 +112,6 @@ package enum MethodRules {
 
     /// What nodes may call beside those.
     static let peers: [String: MethodRule] = [
-        "covey.peer.Peers/Renew": .host(Permission(.node, .use)),
         "covey.peer.Peers/GetCAKey": .host(Permission(.node, .use)),
         "covey.peer.Peers/ListFiles": .host(Permission(.node, .use)),
         "covey.peer.Peers/ReadFile": .host(Permission(.node, .use)),

@@ -21,10 +21,22 @@ package protocol ClusterHost: Sendable {
     /// Tests another node's ports, and whether VM packets of an MTU reach it.
     func probe(_ node: Node, mtu: Int) async throws -> [Finding]
 
-    /// Signs a node's public key. Errors: ``ErrorCode/unavailable`` on a worker.
+    /// Errors: ``ErrorCode/unavailable`` on a worker.
+    func signer() throws -> any ClusterSigner
+}
+
+/// The cluster's CA, on a voter.
+package protocol ClusterSigner: Sendable {
+    /// Errors: ``ErrorCode/invalid`` if it cannot sign this key.
+    func check(publicKey: String) throws
+    /// Signs a node's public key, and stores the certificate with the node.
     func issue(publicKey: String, for node: NodeID) async throws -> String
-    /// The CA's key. Errors: ``ErrorCode/unavailable`` on a worker.
-    func caKey() async throws -> String
+    /// Signs a known node's key again. Errors: ``ErrorCode/denied`` unless `proof` was made with that key.
+    func renew(_ node: NodeID, proof: [UInt8]) async throws -> String
+    /// The key of the CA that signs, or of the one with this certificate. Errors: ``ErrorCode/notFound``.
+    func key(of certificate: String?) async throws -> String
+    /// Creates a CA, and begins the rotation to it.
+    func rotate() async throws
 }
 
 /// What a node proves itself with, and whom it trusts. Certificates and keys are in PEM form.
@@ -74,4 +86,6 @@ package struct Enrollment: Sendable {
     package var store: String?
     /// The voters' etcd endpoints.
     package var endpoints: [String]
+    /// The voter that admitted it, as `HOST[:PORT]`.
+    package var voter: String
 }

@@ -43,8 +43,8 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
             var node = try await nodes.get(context.settings.node)
             if try await !nodes.isCluster() { try await checkEmpty(node) }
             (node.status.address, node.spec.voter) = (address, hasMember)
-            let client = EnrollmentClient(token: token, voters: request.peers.isEmpty ? token.voters : request.peers)
-            return try await client.enroll(node, publicKey: publicKey)
+            let client = EnrollmentClient(voters: request.peers.isEmpty ? token.voters : request.peers)
+            return try await client.enroll(node, token: token, publicKey: publicKey)
         }
         return .init()
     }
@@ -85,7 +85,30 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
                 retryable: false)
         }
         status.warnings = Self.warnings(status) + context.storeConditions().filter { $0.state == .no }.map(\.message)
+        if let rotation = try await context.repositories.trust.rotation() {
+            let waiting = status.nodes.filter { !rotation.acknowledged.contains($0.metadata.id) }.map(\.metadata.name)
+            status.rotatingCA = true
+            status.warnings.append("the rotation of the CA is waiting for \(waiting.joined(separator: ", "))")
+        }
         return Covey_V1_ClusterStatus(status)
+    }
+
+    func rotateCA(request: Covey_V1_RotateCARequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        let (identity, all) = (try identity(), try await context.listNodes())
+        if let absent = all.first(where: { !$0.isReady || $0.status.address == nil }) {
+            throw CoveyError(
+                .conflict, "node \(absent.metadata.name) is silent or has not joined, and a rotation needs every node",
+                remedy: "start it, or remove it: covey node rm \(absent.metadata.name)")
+        }
+        if !identity.isVoter, let voter = all.first(where: \.status.voter) {
+            throw OnOtherNode(voter.metadata.id, refusal: CoveyError(.unavailable, "this node is not a voter"))
+        }
+        let tokens = context.repositories.joinTokens
+        for token in try await tokens.list() { try await tokens.remove(token.id) }
+        try await host().signer().rotate()
+        return .init()
     }
 
     func checkPeers(

@@ -1,24 +1,73 @@
 internal import CoveyAPI
-internal import CoveyModel
+package import CoveyModel
+internal import FoundationEssentials
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
+internal import SwiftProtobuf
 
-/// Asks the voters of a cluster to admit this node.
-struct EnrollmentClient {
+/// Calls the voters of a cluster without a certificate: to join it, and to check in.
+package struct EnrollmentClient: Sendable {
     private typealias Client = Covey_Peer_Enrollment.Client<HTTP2ClientTransport.Posix>
 
-    let token: TokenText
     /// `HOST[:PORT]` of each voter to try.
-    let voters: [String]
+    private let voters: [String]
+
+    /// Creates a client for voters given as `HOST[:PORT]`.
+    package init(voters: [String]) { self.voters = voters }
+
+    private var brief: CallOptions {
+        var options = CallOptions.defaults
+        options.timeout = .seconds(4)
+        return options
+    }
 
     /// The token's secret is sent only to a server whose certificate comes from the CA that the token pins.
-    func enroll(_ node: Node, publicKey: String) async throws -> Enrollment {
-        var failure = CoveyError(.invalid, "the join token names no node", remedy: "add --peer ADDRESS")
+    func enroll(_ node: Node, token: TokenText, publicKey: String) async throws -> Enrollment {
+        try await askVoters { voter, host, port in
+            let ca = try await connect(host, port, trusting: nil) {
+                try await $0.getCA(.init(), options: brief).certificate
+            }
+            guard TokenText.hash(of: ca) == token.caHash else {
+                throw CoveyError(
+                    .denied, "the join token belongs to another cluster than that of \(host), or to its former CA",
+                    remedy: "create a token on the cluster that this host is to join")
+            }
+            var request = Covey_Peer_EnrollRequest()
+            request.protocol = EnrollmentService.protocolVersion
+            (request.tokenID, request.tokenSecret, request.publicKey) = (token.id, token.secret, publicKey)
+            request.node = Covey_V1_Node(node)
+            let answer = try await connect(host, port, trusting: ca) {
+                try await $0.enroll(request, options: PeerPool.options)
+            }
+            return Enrollment(
+                cluster: answer.cluster, ca: ca, certificate: answer.certificate,
+                store: answer.hasStore ? answer.store : nil, endpoints: answer.endpoints, voter: voter)
+        }
+    }
+
+    /// Asks whether a node has been removed. With a proof of its key, a member gets a new certificate.
+    package func checkIn(
+        _ node: NodeID, trusting ca: String, proof: [UInt8]?
+    ) async throws -> (isRemoved: Bool, certificate: String?) {
+        let request = Covey_Peer_CheckInRequest.with {
+            $0.node = "\(node)"
+            if let proof { $0.proof = Data(proof) }
+        }
+        return try await askVoters { _, host, port in
+            let answer = try await connect(host, port, trusting: ca) { try await $0.checkIn(request, options: brief) }
+            return (answer.removed, answer.hasCertificate ? answer.certificate : nil)
+        }
+    }
+
+    private func askVoters<T>(_ body: (_ voter: String, _ host: String, _ port: UInt16) async throws -> T) async throws
+        -> T
+    {
+        var failure = CoveyError(.invalid, "no voter's address is known", remedy: "add --peer ADDRESS")
         for voter in voters {
             guard let (host, port) = NodeAddress.split(voter) else {
                 throw CoveyError(.invalid, "\"\(voter)\" is not a valid peer", remedy: "write HOST or HOST:PORT")
             }
-            do { return try await enroll(node, publicKey, host, port + 1) } catch let error as RPCError {
+            do { return try await body(voter, host, port + 1) } catch let error as RPCError {
                 if error.isFromDaemon { throw CoveyError(error) }
                 failure = CoveyError(
                     .unavailable, "cannot reach the cluster at \(voters.joined(separator: " or ")): \(error.message)",
@@ -28,30 +77,6 @@ struct EnrollmentClient {
             }
         }
         throw failure
-    }
-
-    private func enroll(_ node: Node, _ publicKey: String, _ host: String, _ port: UInt16) async throws -> Enrollment {
-        var options = CallOptions.defaults
-        options.timeout = .seconds(4)
-        let ca = try await connect(host, port, trusting: nil) {
-            try await $0.getCA(.init(), options: options).certificate
-        }
-        guard TokenText.hash(of: ca) == token.caHash else {
-            throw CoveyError(
-                .denied, "the join token belongs to another cluster than that of \(host): its CA differs",
-                remedy: "create a token on the cluster that this host is to join")
-        }
-        var request = Covey_Peer_EnrollRequest()
-        request.protocol = EnrollmentService.protocolVersion
-        (request.tokenID, request.tokenSecret, request.publicKey) = (token.id, token.secret, publicKey)
-        request.node = Covey_V1_Node(node)
-        let answer = try await connect(host, port, trusting: ca) {
-            try await $0.enroll(request, options: PeerPool.options)
-        }
-        return Enrollment(
-            cluster: answer.cluster, ca: ca, certificate: answer.certificate,
-            store: answer.hasStore ? answer.store : nil,
-            endpoints: answer.endpoints)
     }
 
     private func connect<T: Sendable>(

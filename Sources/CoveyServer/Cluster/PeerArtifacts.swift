@@ -2,6 +2,7 @@ internal import CoveyAPI
 package import CoveyModel
 package import CoveyStorage
 internal import CoveyStore
+internal import CoveySystem
 internal import GRPCCore
 internal import SwiftProtobuf
 
@@ -23,7 +24,7 @@ private struct PeerArtifacts: ArtifactSource {
     func files(of artifact: ArtifactID) async throws -> [TransferFile] {
         var options = PeerPool.options
         // The peer computes digests first.
-        options.timeout = .seconds(1800)
+        options.timeout = PeerPool.stallLimit
         return try await pool.call(node) { client in
             try await Covey_Peer_Peers.Client(wrapping: client).listFiles(reference(artifact), options: options).files
                 .map { TransferFile(name: $0.name, size: $0.size, digest: $0.digest) }
@@ -37,10 +38,14 @@ private struct PeerArtifacts: ArtifactSource {
         let request = Covey_Peer_ReadFileRequest.with {
             ($0.artifact, $0.name, $0.offset) = (reference(artifact), name, offset)
         }
-        try await pool.call(node) { client in
-            try await Covey_Peer_Peers.Client(wrapping: client).readFile(request, options: PeerPool.streamOptions) {
-                response in
-                for try await chunk in response.messages { try await sink(chunk.offset, [UInt8](chunk.data)) }
+        try await withStallLimit(PeerPool.stallLimit, "the transfer of \(name)") { progressed in
+            try await pool.call(node) { client in
+                try await Covey_Peer_Peers.Client(wrapping: client).readFile(request, options: PeerPool.streamOptions) {
+                    for try await chunk in $0.messages {
+                        try await sink(chunk.offset, [UInt8](chunk.data))
+                        progressed()
+                    }
+                }
             }
         }
     }

@@ -29,6 +29,9 @@ package final class PeerPool: Sendable {
 
     deinit { for connection in connections.withLock({ $0.values }) { connection.task.cancel() } }
 
+    /// How long a transfer may make no progress. Its sender may have to read a whole disk first.
+    static let stallLimit = Duration.seconds(1800)
+
     static var streamOptions: CallOptions {
         var options = CallOptions.defaults
         // Named for requests, it bounds what is received.
@@ -80,28 +83,16 @@ package final class PeerPool: Sendable {
             remedy: "check its daemon and the network: covey cluster status", resource: ResourceReference("node", name))
     }
 
-    /// Has a voter sign this node's public key again.
-    package func renew(publicKey: String) async throws -> String {
-        try await askVoters {
-            try await $0.renew(.with { $0.publicKey = publicKey }, options: Self.options).certificate
-        }
-    }
-
-    /// Fetches the CA's key, once this node has been chosen as a voter.
-    package func fetchCAKey() async throws -> String {
-        try await askVoters { try await $0.getCAKey(.init(), options: Self.options).key }
-    }
-
-    private func askVoters<T>(
-        _ body: (Covey_Peer_Peers.Client<HTTP2ClientTransport.Posix>) async throws -> T
-    ) async throws -> T {
+    /// Fetches the key of the CA that signs, or of the one with this certificate. Only voters get it.
+    package func fetchCAKey(of certificate: String? = nil) async throws -> String {
+        let request = Covey_Peer_GetCAKeyRequest.with { if let certificate { $0.certificate = certificate } }
         var failure = CoveyError(.unavailable, "the cluster has no other voter")
         for voter in try await nodes.list().items where voter.status.voter && voter.metadata.id != local {
-            do { return try await call(voter.metadata.id) { try await body(.init(wrapping: $0)) } } catch let error
-                as CoveyError
-            {
-                failure = error
-            }
+            do {
+                return try await call(voter.metadata.id) {
+                    try await Covey_Peer_Peers.Client(wrapping: $0).getCAKey(request, options: Self.options).key
+                }
+            } catch let error as CoveyError { failure = error }
         }
         throw failure
     }

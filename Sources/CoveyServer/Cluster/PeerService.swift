@@ -12,16 +12,11 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
     let host: any ClusterHost
     let artifacts: any ArtifactSource
 
-    func renew(request: Covey_Peer_RenewRequest, context: ServerContext) async throws -> Covey_Peer_RenewResponse {
-        let certificate = try await host.issue(publicKey: request.publicKey, for: try await caller(context).metadata.id)
-        return .with { $0.certificate = certificate }
-    }
-
     func getCAKey(request: Covey_Peer_GetCAKeyRequest, context: ServerContext) async throws
         -> Covey_Peer_GetCAKeyResponse
     {
         guard try await caller(context).spec.voter else { throw CoveyError(.denied, "only voters get the CA's key") }
-        let key = try await host.caKey()
+        let key = try await host.signer().key(of: request.hasCertificate ? request.certificate : nil)
         return .with { $0.key = key }
     }
 

@@ -217,6 +217,9 @@ package protocol NodeGateway: Sendable {
     /// Begins a file that a caller streams. What is not imported goes away by itself.
     func openSpool(on node: NodeID, name: String) async throws -> SpoolToken
 
+    /// Opens the file that a copy of another node's snapshot arrives in. `length` is what earlier attempts have left.
+    func resumeSpool(on node: NodeID, for snapshot: SnapshotID) async throws -> (spool: SpoolToken, length: Int64)
+
     /// Adds bytes to a part of it. Errors: ``ErrorCode/exhausted`` for a full disk or a file above the node's limit.
     func append(on node: NodeID, to spool: SpoolToken, _ part: SpoolPart, _ bytes: [UInt8]) async throws
 

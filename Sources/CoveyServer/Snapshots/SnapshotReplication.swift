@@ -7,7 +7,7 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// Copies a snapshot from its node to this one, as an export that is imported under another name.
-struct SnapshotReplication {
+struct SnapshotReplication: Sendable {
     let context: ServiceContext
     let original: Snapshot
 
@@ -43,31 +43,44 @@ struct SnapshotReplication {
             }
             let replica = "\(name.prefix(31))-\(node.metadata.name.prefix(31))"
             try await context.repositories.snapshots.checkFree(try tenant, replica)
-            return try await context.withSpool("the snapshot") { spool in
-                try await download(from: owner, through: peers, to: spool, progress)
-                return try await adopt(spool, as: replica)
-            }
+            // What an earlier attempt left may be torn, so a digest that does not match gets one fresh attempt.
+            do { return try await fetch(from: owner, through: peers, as: replica, progress) } catch let error
+                as CoveyError where error.code == .corrupt || error.code == .invalid
+            { return try await fetch(from: owner, through: peers, as: replica, progress) }
         }
     }
 
-    private func download(
-        from owner: NodeID, through peers: PeerPool, to spool: SpoolToken,
+    /// An interrupted download is kept for the next attempt.
+    private func fetch(
+        from owner: NodeID, through peers: PeerPool, as name: String,
         _ progress: @escaping @Sendable (Int64) async throws -> Void
-    ) async throws {
+    ) async throws -> Snapshot {
+        let (node, gateway) = (context.settings.node, context.gateway)
+        let (spool, length) = try await gateway.resumeSpool(on: node, for: original.metadata.id)
         let request = Covey_V1_ExportSnapshotRequest.with {
-            ($0.tenant, $0.name) = (original.metadata.tenant, "\(original.metadata.id)")
+            ($0.tenant, $0.name, $0.offset) = (original.metadata.tenant, "\(original.metadata.id)", UInt64(length))
         }
-        try await peers.call(owner) { [context] client in
-            try await Covey_V1_Snapshots.Client(wrapping: client).export(request, options: PeerPool.streamOptions) {
-                response in
-                var received: Int64 = 0
-                for try await part in response.messages {
-                    try await context.gateway.append(
-                        on: context.settings.node, to: spool, .snapshot, [UInt8](part.data))
-                    received += Int64(part.data.count)
-                    try await progress(received)
+        do {
+            try await withStallLimit(PeerPool.stallLimit, "the copy of the snapshot") { progressed in
+                try await peers.call(owner) { client in
+                    let snapshots = Covey_V1_Snapshots.Client(wrapping: client)
+                    try await snapshots.export(request, options: PeerPool.streamOptions) { response in
+                        var received = length
+                        for try await part in response.messages {
+                            try await gateway.append(on: node, to: spool, .snapshot, [UInt8](part.data))
+                            received += Int64(part.data.count)
+                            try await progress(received)
+                            progressed()
+                        }
+                    }
                 }
             }
+            let replica = try await adopt(spool, as: name)
+            try await gateway.discardSpool(on: node, spool)
+            return replica
+        } catch let error as CoveyError where ![.unavailable, .deadline, .cancelled].contains(error.code) {
+            try await gateway.discardSpool(on: node, spool)
+            throw error
         }
     }
 

@@ -5,6 +5,7 @@ internal import CoveySystem
 internal import FoundationEssentials
 package import GRPCCore
 internal import SwiftProtobuf
+internal import Synchronization
 
 /// Snapshots as single files.
 extension SnapshotService {
@@ -13,8 +14,13 @@ extension SnapshotService {
         context call: ServerContext
     ) async throws {
         let snapshot = try await snapshot(request.tenant, request.name)
+        let toSkip = Mutex(Int(clamping: request.offset))
         try await context.gateway.exportSnapshot(on: snapshot.status.node ?? context.settings.node, snapshot) { bytes in
-            try await response.write(.with { $0.data = Data(bytes) })
+            let rest = toSkip.withLock { count in
+                defer { count = max(count - bytes.count, 0) }
+                return bytes.dropFirst(count)
+            }
+            if !rest.isEmpty { try await response.write(.with { $0.data = Data(rest) }) }
         }
     }
 

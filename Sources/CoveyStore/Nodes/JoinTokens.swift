@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import Crypto
 
 /// The tokens with which nodes join. Only the digest of a secret is stored.
 package struct JoinTokens: Sendable {
@@ -104,5 +105,5 @@ package struct JoinTokens: Sendable {
         try await core.store.list(KeySpace.joinTokens).entries.map { try Record.format.decode($0.value).token }
     }
 
-    private func digest(_ secret: String) -> String { RecordCoding.digest([Array(secret.utf8)]) }
+    private func digest(_ secret: String) -> String { SHA256.hash(data: Array(secret.utf8)).map { "\($0)" }.joined(separator: ".") }
 }

@@ -22,6 +22,18 @@ extension Nodes {
         }
     }
 
+    /// Whether the epoch at which this process registered a node is still the node's.
+    package func holdsEpoch(of node: NodeID) async throws -> Bool {
+        guard let compare = core.epochs.compare(node) else { return false }
+        return compare.holds(for: try await core.store.get(compare.key))
+    }
+
+    /// Raises the epoch of every node of a cluster, so that none acts on what it knew before a restore.
+    package func raiseEpochs() async throws {
+        guard try await isCluster() else { return }
+        for node in try await list().items { try await raiseEpoch(of: node.metadata.id) }
+    }
+
     /// Reads a node's epoch, which starts at 1, for this process's writes to compare.
     func adoptEpoch(of node: NodeID) async throws {
         let (key, first) = (KeySpace.epoch(node), Array("1".utf8))

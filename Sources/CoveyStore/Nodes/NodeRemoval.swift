@@ -46,6 +46,7 @@ package struct NodeRemoval: Sendable {
             try await check(isSilent: false)
             var draft = Draft()
             draft.compares.append(.prefixEmpty(KeySpace.bindings(id)))
+            try await repositories.trust.revoke(id, &draft)
             let own = try await core.store.list(KeySpace.ofNode(id)).entries.map(\.key).prefix(100)
             let keys = [KeySpace.node(id), KeySpace.nodeName(node.metadata.name), KeySpace.presence(id)]
             for key in keys + own { draft.delete(key) }

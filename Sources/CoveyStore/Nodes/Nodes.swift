@@ -5,10 +5,13 @@ package struct Nodes: Sendable {
     let core: RepositoryCore
 
     /// Stores a node's name and status, and adopts its epoch. A known node keeps its labels, spec and creation time.
+    ///
+    /// - Parameter isMember: Whether it has joined a cluster. Errors: ``ErrorCode/notFound`` if it has been removed.
     @discardableResult
-    package func register(_ node: Node) async throws -> Node {
+    package func register(_ node: Node, isMember: Bool = false) async throws -> Node {
         try await adoptEpoch(of: node.metadata.id)
         return try await write(node.metadata.id) { old in
+            if isMember, old == nil { throw CoveyError.notFound("node", node.metadata.name) }
             guard var known = old else { return node }
             (known.metadata.name, known.status) = (node.metadata.name, node.status)
             return known
@@ -68,9 +71,10 @@ package struct Nodes: Sendable {
         return try decode(entry)
     }
 
-    /// Waits until a node's record or heartbeat appears, changes or disappears after a revision, or until a time.
+    /// Waits until a node's record, its presence or the cluster's trust changes after a revision, or until a time.
     package func waitForChange(after revision: Revision, until time: Duration, clock: StoreClock) async throws {
-        try await core.store.changed([KeySpace.nodes, KeySpace.presences], after: revision, until: time, clock: clock)
+        try await core.store.changed(
+            [KeySpace.nodes, KeySpace.presences, KeySpace.trust], after: revision, until: time, clock: clock)
     }
 
     /// All nodes.

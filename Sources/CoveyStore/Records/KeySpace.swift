@@ -29,6 +29,11 @@ enum KeySpace {
     static let ofOneStore: Set<StoreKey> = [incarnation, ancestors, filling, moved]
     /// Exists once `covey cluster init` has run.
     static let cluster: StoreKey = "meta/cluster"
+    /// Exists while the cluster's CA is being replaced.
+    static let rotation: StoreKey = "trust/rotation"
+    /// The certificates of removed nodes.
+    static let revoked: StoreKey = "trust/revoked"
+    static let trust: StoreKey = "trust/"
     static let joinTokens: StoreKey = "join/"
     static func joinToken(_ id: String) -> StoreKey { "join/\(escaped(id))" }
     static let nodes: StoreKey = "nodes/"
@@ -47,6 +52,7 @@ enum KeySpace {
     /// All keys that belong to a node.
     static func ofNode(_ node: NodeID) -> StoreKey { "node/\(node)/" }
     static func epoch(_ node: NodeID) -> StoreKey { "node/\(node)/epoch" }
+    static func credentials(_ node: NodeID) -> StoreKey { "node/\(node)/credentials" }
 
     static let reservations: StoreKey = "reservation/"
     static func reservations(_ node: NodeID) -> StoreKey { "reservation/\(node)/" }

@@ -30,6 +30,8 @@ package struct Repositories: Sendable {
     package let placements: Placements
     /// Tokens with which nodes join.
     package let joinTokens: JoinTokens
+    /// The nodes' certificates.
+    package let trust: NodeTrust
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
@@ -48,6 +50,7 @@ package struct Repositories: Sendable {
         runs = Runs(core)
         endpoints = Endpoints(core: core)
         joinTokens = JoinTokens(core: core)
+        trust = NodeTrust(core: core)
         placements = Placements(core: core)
         store = core.store
     }

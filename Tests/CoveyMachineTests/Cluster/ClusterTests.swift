@@ -79,6 +79,8 @@ struct ClusterTests {
         refuses(try await b.join(brief), 6, "expired")
         #expect(try await a.succeed("node", "ls", "-q").lines == ["a"])
         #expect(try await b.status().state == .standalone)
+        let events = try await a.succeed("events").text
+        #expect(events.contains("refused a join from") && events.contains(b.address), "\(events)")
     }
 
     private func grow(_ cluster: LocalCluster, _ token: String) async throws {
@@ -190,8 +192,18 @@ struct ClusterTests {
         let (a, b) = (cluster.a, cluster.b)
         try await a.succeed("exec", vm, "sh", "-c", "echo remembered > /dev/shm/note")
         try await a.succeed("snapshot", "create", vm, "warm")
+        // What an interrupted copy leaves. Its link keeps the file when the daemon has removed it.
+        let interrupt = """
+            id=$("$1" --host "unix:$2/covey.sock" snapshot inspect warm -o json | jq -r .metadata.id)
+            "$1" --host "unix:$2/covey.sock" snapshot export warm "$2.export" >&2
+            mkdir -p "$2/images/.uploads/copy-$id"
+            head -c 1000001 "$2.export" > "$2.partial"
+            ln "$2.partial" "$2/images/.uploads/copy-$id/snapshot"
+            """
+        try await runScript(interrupt, cluster.programs.covey, b.root)
         let first = try await a.succeed("snapshot", "restore", "warm", "--as", "later", "--node", "b")
         #expect(first.error.contains("copying to node b"), "\(first)")
+        #expect(try await runProgram("cmp", ["\(b.root).export", "\(b.root).partial"]).code == 0)
         #expect(try await a.succeed("exec", "later", "cat", "/dev/shm/note").text == "remembered\n")
         let second = try await b.succeed("pool", "create", "ci", "--from", "warm", "--size", "0", "--node", "b")
         #expect(second.error == "")
@@ -248,11 +260,20 @@ struct ClusterTests {
         try await eventually("rm says for whom it waits", within: .seconds(60)) {
             try readText(log).contains("waiting for node c")
         }
+        let own = "\(c.root)/state/cluster"
+        func reachesEtcd() async throws -> Bool {
+            try await c.shell(
+                "etcdctl --endpoints https://\(a.address):7445 --command-timeout 3s --cacert \(own)/ca.pem "
+                    + "--cert \(own)/node.pem --key \(own)/node.key endpoint status"
+            ).code == 0
+        }
+        #expect(try await reachesEtcd())
         try await a.succeed("node", "rm", "c")
         #expect(try await removal.end(within: .seconds(90)) == .exited(0))
         try await eventually("one voter is left", within: .seconds(180)) {
             try await a.run("cluster", "status").text.contains("node a is the only voter")
         }
+        #expect(try await !reachesEtcd())
         try await c.start()
         try await eventually("the removed node is standalone", within: .seconds(120)) {
             try await c.run("cluster", "status").text == "this host is not in a cluster\n"

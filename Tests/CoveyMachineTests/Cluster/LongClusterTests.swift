@@ -97,18 +97,74 @@ struct LongClusterTests {
             try #require(joined.code == 0 && joined.text.contains(store), "\(joined)")
             #expect(try await a.succeed("volume", "ls", "-q").lines == ["kept"])
 
-            let (ca, own) = ("\(a.root)/state/cluster/ca", "\(b.root)/state/cluster/node")
+            let own = "\(b.root)/state/cluster/node"
             try await b.stop()
-            let shorten = """
-                openssl x509 -x509toreq -in "$2.pem" -key "$2.key" -copy_extensions copyall -out "$2.csr"
-                openssl x509 -req -in "$2.csr" -CA "$1.pem" -CAkey "$1.key" -copy_extensions copyall -days 1 -out "$2.pem"
-                """
-            try await runScript(shorten, ca, own)
+            try await shortenCertificate(of: b, days: 1)
             try await b.start(store: store)
             try await eventually("the certificate lasts for months", within: .seconds(90)) {
                 try await runProgram("openssl", ["x509", "-in", "\(own).pem", "-checkend", "5000000"]).code == 0
             }
         }
+    }
+
+    @Test("the CA is replaced under a running VM, and the old certificates stop working")
+    func rotation() async throws {
+        try await LocalCluster.with { cluster in
+            try await form(cluster)
+            let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await a.succeed("vm", "create", "--name", "web", "--node", "c", "busybox")
+            let (pid, old) = (try await a.inspect("web").status.pid, "\(cluster.directory)/old")
+            let token = try await a.succeed("cluster", "token", "create", "-q").lines.joined()
+            try await runScript(#"cp -r "$1/state/cluster" "$2""#, b.root, old)
+            func accepts(_ port: Int, _ keys: String) async throws -> Bool {
+                try await b.shell(
+                    "curl -sk --noproxy '*' -o /dev/null --cert \(keys)/node.pem --key \(keys)/node.key "
+                        + "https://\(a.address):\(port)/version"
+                ).code == 0
+            }
+            for port in [7443, 7445] { #expect(try await accepts(port, old)) }
+            try await b.succeed("cluster", "rotate-ca")
+            try await awaitVoters(a)
+            for port in [7443, 7445] {
+                #expect(try await !accepts(port, old))
+                #expect(try await accepts(port, "\(b.root)/state/cluster"))
+            }
+            #expect(try await a.succeed("exec", "web", "hostname").text == "web\n")
+            #expect(try await c.inspect("web").status.pid == pid)
+            #expect(try await !a.succeed("cluster", "token", "ls", "-q").lines.contains { token.contains($0) })
+        }
+    }
+
+    @Test("a worker whose certificate has expired says so, renews it by itself, and follows a rotation")
+    func expiry() async throws {
+        try await LocalCluster.with { cluster in
+            let (a, b) = (cluster.a, cluster.b)
+            let token = try await a.succeed("cluster", "init", "-q", "--advertise", a.address).lines.joined()
+            try #require(try await b.join(token).code == 0)
+            for host in [b, a] { try await host.stop() }
+            try await shortenCertificate(of: b, days: -1)
+            try await b.start(waits: false)
+            try await eventually("the worker says why it waits", within: .seconds(60)) {
+                try readText("\(b.root).log").contains("this node's certificate expired at")
+            }
+            try await a.start()
+            try await eventually("the worker is back", within: .seconds(120)) {
+                try await b.run("node", "ls", "-q").lines == ["a", "b"]
+            }
+            try await b.succeed("cluster", "rotate-ca")
+            #expect(try await b.status().nodes.count == 2)
+            #expect(try await runProgram("find", [b.root, "-name", "ca.key", "-o", "-name", "next"]).lines == [])
+        }
+    }
+
+    private func shortenCertificate(of host: LocalCluster.Host, days: Int) async throws {
+        let script = """
+            openssl x509 -x509toreq -in "$2.pem" -key "$2.key" -copy_extensions copyall -out "$2.csr"
+            openssl x509 -req -in "$2.csr" -CA "$1.pem" -CAkey "$1.key" -copy_extensions copyall -days $3 -out "$2.pem"
+            """
+        try await runScript(
+            script, "\(host.cluster.a.root)/state/cluster/ca", "\(host.root)/state/cluster/node", "\(days)")
     }
 
     @Test("one survivor restores the cluster, the others vote again, and a node leaves")

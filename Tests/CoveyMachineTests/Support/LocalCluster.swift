@@ -50,9 +50,9 @@ struct LocalCluster: Sendable {
             try await cluster.script(["in", name, "sh", "-c", script])
         }
 
-        func start(faultPoint: String? = nil, store: String? = nil) async throws {
+        func start(faultPoint: String? = nil, store: String? = nil, waits: Bool = true) async throws {
             try await cluster.script(["start", name], faultPoint: faultPoint, store: store)
-            guard faultPoint == nil else { return }
+            guard faultPoint == nil, waits else { return }
             try await eventually("daemon \(name) answers", within: .seconds(120)) {
                 try await run("cluster", "status").code == 0
             }

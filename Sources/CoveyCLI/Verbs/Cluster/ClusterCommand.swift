@@ -10,7 +10,7 @@ struct ClusterCommand: AsyncParsableCommand {
         discussion: "Example: covey cluster init --advertise 10.0.0.1",
         subcommands: [
             ClusterInitCommand.self, ClusterJoinCommand.self, ClusterLeaveCommand.self, ClusterStatusCommand.self,
-            ClusterTokenCommand.self, SystemBackupCommand.self, SystemRestoreCommand.self,
+            ClusterTokenCommand.self, ClusterRotateCommand.self, SystemBackupCommand.self, SystemRestoreCommand.self,
         ])
 }
 
@@ -85,6 +85,26 @@ struct ClusterLeaveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { try await $0.leaveCluster() }
         try await MembershipWait(global: global).until(.standalone).show(global)
+        return 0
+    }
+}
+
+/// `covey cluster rotate-ca`.
+struct ClusterRotateCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rotate-ca", abstract: "Replace the cluster's CA and all certificates.",
+        discussion: """
+            Every node must be ready. Each daemon restarts three times and each etcd member twice; VMs keep \
+            running. All join tokens are revoked. Run it after removing a voter that you do not trust.
+
+            Example: covey cluster rotate-ca
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        try await global.connect { try await $0.rotateCA() }
+        try await MembershipWait(global: global).untilRotated().show(global)
         return 0
     }
 }

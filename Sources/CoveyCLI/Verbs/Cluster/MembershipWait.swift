@@ -39,6 +39,25 @@ struct MembershipWait {
             remedy: "see its log; the change continues when it starts", cause: last)
     }
 
+    /// Errors: ``ErrorCode/deadline``, naming the nodes that have not finished.
+    func untilRotated() async throws -> ClusterStatus {
+        let (start, limit) = (ContinuousClock.now, Duration.seconds(600))
+        var warnings: [String] = []
+        while start.duration(to: .now) < limit {
+            do {
+                let status = try await global.connect { try await $0.clusterStatus() }
+                if status.state == .member, !status.rotatingCA { return status }
+                if status.rotatingCA { warnings = status.warnings }
+            } catch let error as CoveyError where error.code == .unavailable {
+                warnings = [error.message]
+            }
+            try await Task.sleep(for: .milliseconds(500))
+        }
+        throw CoveyError(
+            .deadline, "the CA has not been replaced within \(limit.text): \(warnings.joined(separator: "; "))",
+            remedy: "the rotation continues; see covey cluster status")
+    }
+
     /// Whether no further restart of a node is to be expected.
     private func isComplete(_ status: ClusterStatus) -> Bool {
         let nodes = status.nodes
