@@ -266,7 +266,11 @@ let beside: [Target] = [
         ["CoveyFirecracker", "CoveyVMM", "CoveyTesting", "CoveyModel", "CoveySystem"],
         exclude: ["api.txt"]),
     tests(
-        "CoveyControlTests", ["CoveyControl", "CoveyScheduler", "CoveyStore", "CoveyModel", "CoveyTesting", logging]),
+        "CoveyControlTests",
+        [
+            "CoveyControl", "CoveyScheduler", "CoveyStore", "CoveyModel", "CoveyTesting", "CoveyNode",
+            "CoveyGuardProtocol", logging,
+        ]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
     tests("CoveyDNSTests", ["CoveyDNS", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),

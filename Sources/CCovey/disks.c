@@ -92,3 +92,7 @@ int covey_mapper_load(int control, const char *name, const struct covey_mapped_t
     }
     return ioctl(control, DM_TABLE_LOAD, &request);
 }
+
+int covey_punch_hole(int file, int64_t offset, int64_t length) {
+    return fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, length);
+}

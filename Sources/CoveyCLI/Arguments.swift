@@ -27,6 +27,8 @@ extension ScratchDisk: ExpressibleByArgument {
 extension DriverName: ExpressibleByArgument {}
 extension Accelerator: ExpressibleByArgument {}
 extension PlacementStrategy: ExpressibleByArgument {}
+extension PartitionPolicy: ExpressibleByArgument {}
+extension MigrationMode: ExpressibleByArgument {}
 /// `image`, `agent`, `booted`, or a probe.
 struct ReadyArgument: ExpressibleByArgument, Sendable {
     let check: ReadyCheck

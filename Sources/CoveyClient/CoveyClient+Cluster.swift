@@ -31,9 +31,47 @@ extension CoveyClient {
         _ = try await repeatable { try await cluster.leave(.init(), options: membershipOptions) }
     }
 
-    /// Removes another node.
-    package func removeNode(_ name: String) async throws {
-        _ = try await repeatable { try await cluster.removeNode(.with { $0.name = name }, options: membershipOptions) }
+    /// Removes another node. `force` confirms that its host is off.
+    package func removeNode(_ name: String, force: Bool) async throws {
+        let request = Covey_V1_RemoveNodeRequest.with { ($0.name, $0.force) = (name, force) }
+        _ = try await repeatable { try await cluster.removeNode(request, options: membershipOptions) }
+    }
+
+    /// Suspends fencing and failover for a time; zero ends a hold.
+    package func holdCluster(for duration: Duration) async throws {
+        let request = Covey_V1_HoldClusterRequest.with {
+            $0.duration = Google_Protobuf_Duration(milliseconds: duration.wholeMilliseconds)
+        }
+        _ = try await repeatable { try await cluster.hold(request, options: membershipOptions) }
+    }
+
+    /// Asks for a VM to be moved; nil lets the scheduler choose. Returns the target and the mode that is used.
+    package func migrateMachine(
+        _ name: String, to node: String?, mode: MigrationMode
+    ) async throws -> (mutation: Mutation<VirtualMachine>, node: String, mode: MigrationMode) {
+        let request = Covey_V1_MigrateVirtualMachineRequest.with {
+            ($0.tenant, $0.name, $0.requestID, $0.mode) = (tenant, name, Self.requestID(), mode.wire)
+            if let node { $0.node = node }
+        }
+        let answer = try await once { try await machines.migrate(request, options: options) }
+        return (try await mutate { answer.mutation }, answer.node, try MigrationMode(wire: answer.mode, "mode"))
+    }
+
+    /// Cordons a node and migrates its VMs.
+    package func drainNode(_ name: String, progress: @escaping @Sendable (DrainStep) -> Void) async throws
+        -> [DrainStep]
+    {
+        try await once {
+            try await nodes.drain(.with { $0.name = name }, options: streamOptions) { response in
+                var results: [DrainStep] = []
+                for try await message in response.messages {
+                    let step = try DrainStep(message)
+                    progress(step)
+                    if step.moved || step.error != nil { results.append(step) }
+                }
+                return results
+            }
+        }
     }
 
     /// Begins to replace the cluster's CA.

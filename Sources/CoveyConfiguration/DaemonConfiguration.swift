@@ -74,4 +74,6 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var etcdJoin: [String]
     /// The folder with the authority that all members share; nil is one of its own.
     package var etcdAuthority: String?
+    /// Seconds without a heartbeat after which the node counts as silent and kills its HA VMs.
+    package var clusterTimeout: Int
 }

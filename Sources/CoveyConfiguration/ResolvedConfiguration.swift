@@ -62,7 +62,7 @@ package struct ResolvedConfiguration: Sendable {
             guestKernelArguments: try reader.kernelArguments(),
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
-            etcdAuthority: try reader.path(.etcdAuthority))
+            etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600))
         return ResolvedConfiguration(
             configuration: configuration, settings: try SettingKey.allCases.map { try reader.setting($0) })
     }
@@ -327,6 +327,7 @@ private struct SettingReader {
     private static func standard(_ key: SettingKey, _ folders: Folders) -> String {
         switch key {
         case .apiRateLimit: "1000"
+        case .clusterTimeout: "12"
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
         case .logLevel: "info"

@@ -3,6 +3,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case apiRateLimit = "api.rate-limit"
     case catalogCA = "catalog.ca"
     case catalogSources = "catalog.sources"
+    case clusterTimeout = "cluster.timeout"
     case consoleLimit = "console.limit"
     case diskStrategy = "disk.strategy"
     case etcdAuthority = "etcd.authority"
@@ -44,7 +45,8 @@ package enum SettingKey: String, CaseIterable, Sendable {
     package var isLive: Bool {
         switch self {
         case .apiRateLimit, .logLevel, .machineCPUs, .machineMemory: true
-        case .catalogCA, .catalogSources, .consoleLimit, .diskStrategy, .etcdAuthority, .etcdJoin, .etcdListen,
+        case .catalogCA, .catalogSources, .clusterTimeout, .consoleLimit, .diskStrategy, .etcdAuthority, .etcdJoin,
+            .etcdListen,
             .guestCA, .guestKernelArguments,
             .guestProxy, .imageMirror, .machineAccel, .networkMode, .networkNames, .networkResolvers, .networkTaps,
             .nodeName, .programGuard, .programGuest, .programQEMU, .programCloudHypervisor, .registryAuthorities,
@@ -60,6 +62,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .apiRateLimit: "API calls allowed per second and user"
         case .catalogCA: "PEM file of additional CAs for HTTPS catalogs"
         case .catalogSources: "image and kernel catalogs, as space-separated NAME=URL#KEY"
+        case .clusterTimeout: "seconds without a heartbeat after which this node counts as silent and kills its HA VMs"
         case .consoleLimit: "amount of console output kept per VM"
         case .diskStrategy: "how root disks are created: auto, reflink, qcow2, device-mapper or copy"
         case .etcdAuthority:

@@ -52,7 +52,13 @@ package struct Controllers: Sendable {
             group.addTask {
                 try await PlacementController(repositories, node: node, now: now, clock: clock, logger: logger).run()
             }
-            if isShared { group.addTask { try await assignVoters(repositories.nodes) } }
+            if isShared {
+                group.addTask { try await assignVoters(repositories.nodes) }
+                group.addTask {
+                    var failover = FailoverController(repositories, node: node, now: now, clock: clock, logger: logger)
+                    try await failover.run()
+                }
+            }
             group.addTask {
                 while true {
                     try await clock.sleep(clock.elapsed() + Self.pruneInterval)

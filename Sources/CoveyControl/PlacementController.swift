@@ -10,8 +10,6 @@ package import Logging
 package struct PlacementController: Sendable {
     /// The most nodes that are written to at a time.
     private static let concurrency = 16
-    /// The most nodes that a waiting VM's condition names.
-    private static let mostReasons = 3
 
     private let repositories: Repositories
     private let node: NodeID
@@ -97,15 +95,13 @@ package struct PlacementController: Sendable {
             return try await placements.postpone(
                 machine, reason: "Preempting", "VMs of lower priority are being stopped on node \(name)")
         }
-        var reasons = verdicts.compactMap { verdict in verdict.reason.map { "\(verdict.node): \($0)" } }
+        var verdicts = verdicts
         if let node = machine.status.node {
             let name = try await repositories.nodes.name(of: node)
-            reasons.removeAll { !$0.hasPrefix("\(name): ") }
+            verdicts.removeAll { $0.node != name }
         }
-        let more = reasons.count > Self.mostReasons ? ["and \(reasons.count - Self.mostReasons) more nodes"] : []
         try await placements.postpone(
-            machine, reason: Placements.noCapacity,
-            "no node can run it (\((reasons.prefix(Self.mostReasons) + more).joined(separator: "; ")))")
+            machine, reason: Placements.noCapacity, "no node can run it (\(verdicts.summary))")
     }
 
     /// Takes back the VMs that nodes were given just before they fell silent. Returns the silent nodes.

@@ -128,6 +128,11 @@ package struct Daemon: Sendable {
         try await pool.run { try memory.unmountIfUnused() }
 
         let guardClient = try await launcher.connect()
+        func close() async throws {
+            await guardClient.close()
+            await member?.close()
+            try await state.close()
+        }
         // They cost a process, and a start has no time for one; where QEMU was missing, it may have come.
         let reader = HostFactsReader(reactor: reactor, supervisor: guardClient, binary: settings.qemu)
         let facts = Remembered {
@@ -184,6 +189,9 @@ package struct Daemon: Sendable {
             })
         machineHost.settings.address = membership?.address
         machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
+        machineHost.peers = peers.map { PeerMachines($0, repositories: repositories) }
+        let heartbeat = peers == nil ? nil : makeHeartbeat(of: identity.node, repositories, guardClient)
+        machineHost.heartbeat = heartbeat
         let agent = NodeAgent(machineHost)
         try await agent.spool.sweep()
         let access = RegistryAccess(folder: paths.credentials, settings: registries)
@@ -203,14 +211,29 @@ package struct Daemon: Sendable {
             identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: drivers, disks: disks,
             supervisor: guardClient, network: networking.host, membership: membership, member: member)
         let own = try await report.node(conditions, now: now())
-        server.remember(try await repositories.nodes.register(own, isMember: membership != nil))
+        guard
+            let registered = try await ifFound({
+                try await repositories.nodes.register(own, isMember: membership != nil)
+            })
+        else {
+            // It has just been removed, which the next start finds.
+            try await close()
+            return .restart
+        }
+        server.remember(registered)
 
         var loops: [@Sendable () async throws -> Void] = []
         if let member { loops.append { try await member.run(state) } }
         let isShared = settings.store != nil
         if isShared {
-            loops.append { try await repositories.nodes.stayPresent(identity.node, as: nodeName, clock: StoreClock()) }
+            let seconds = membership == nil ? Nodes.presence : settings.clusterTimeout
+            loops.append {
+                try await repositories.nodes.stayPresent(
+                    identity.node, as: nodeName, for: seconds, clock: StoreClock(), lapsed: agent.node.noteLapse)
+            }
         }
+        // It stops before the presence, so that its hold is stored before the node falls silent.
+        if let heartbeat { loops.append { try await cluster.restart(after: heartbeat.run) } }
         let controllers = Controllers(repositories, node: identity.node, isShared: isShared, now: now, logger: logger)
         loops += [
             { try await state.store.run() }, { try await state.store.compactRegularly() },
@@ -223,7 +246,10 @@ package struct Daemon: Sendable {
             let controller = MembershipController(
                 host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, certificates: certificates,
                 state: state, member: member, pool: pool, logger: logger)
-            loops += [{ try await controller.run() }, { try await server.servePeers(artifacts: shelf) }]
+            loops += [
+                { try await controller.run() },
+                { try await server.servePeers(artifacts: shelf, machines: agent.receiver) },
+            ]
         }
         let ending = Guarded(Ending.stopped)
         let changes = LoopService {
@@ -245,16 +271,25 @@ package struct Daemon: Sendable {
         do {
             try await services.run()
         } catch {
-            await guardClient.close()
-            await member?.close()
-            try await state.close()
+            try await close()
             throw error
         }
-        await guardClient.close()
-        await member?.close()
-        try await state.close()
+        try await close()
         try await pool.run { try memory.unmountIfUnused() }
         return ending.use { $0 }
+    }
+
+    private func makeHeartbeat(of node: NodeID, _ repositories: Repositories, _ client: GuardClient) -> Heartbeat {
+        Heartbeat(
+            node, fencing: repositories.fencing, timeout: .seconds(settings.clusterTimeout),
+            clock: NodeClock(now: Self.now, uptime: bootTime, sleep: { try await Task.sleep(for: $0) }), logger: logger
+        ) { [program = settings.paths.guardProgram] change in
+            do { try await client.fence(change) } catch let error as CoveyError where error.code == .unsupported {
+                // An older guard may have the same version number.
+                _ = try await client.replace(by: program)
+                try await client.fence(change)
+            }
+        }
     }
 
     /// Nil if this node has been removed from its cluster.

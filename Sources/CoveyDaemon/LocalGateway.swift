@@ -160,6 +160,7 @@ package struct LocalGateway: NodeGateway {
                 transfers, [machine.imageID?.description, machine.kernelID?.description].compactMap { $0 }
             )
         }
+        if let transfers = agent.transfers, spec.kind == .migrateMachine { board = transfers }
         var last: [OperationStage] = []
         for await _ in board.changes() {
             let stages = targets.flatMap(board.stages)

@@ -33,6 +33,7 @@ struct NodeReport {
             memory: host.memory, version: CoveyVersion.current, drivers: found, disks: disks,
             conditions: conditions + limits)
         status.bootID = host.bootID
+        status.features = ClusterFeature.supported
         status.hasNetworks = await network.facts().available
         status.disk = try HostReader.fileSystemSize(at: machines)
         if let membership {

@@ -9,6 +9,9 @@ extension Guard {
     /// Starts a process: written down, then group, pipes, process, written down again. What fails is undone.
     func start(_ spawn: GuardSpawn, _ descriptors: ReceivedDescriptors) throws -> GuardedProcess {
         try spawn.check()
+        guard !fence.forbids(spawn.name, at: bootTime()) else {
+            throw CoveyError(.unavailable, "this node has lost contact with its cluster, so no HA VM may start")
+        }
         guard spawn.descriptorNumbers.count == descriptors.raw.count else {
             throw CoveyError(
                 .invalid, "received \(descriptors.raw.count) descriptors, expected \(spawn.descriptorNumbers.count)")

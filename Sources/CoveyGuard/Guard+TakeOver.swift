@@ -20,6 +20,7 @@ extension Guard {
     /// Takes over what an earlier guard has left.
     func takeOver(_ state: GuardState) throws {
         if options.handover != nil { replacements = state.replacements }
+        if state.fenceBoot == bootID { fence = state.fence }
         for descriptor in state.pipes.values { try setCloseOnExec(descriptor) }
         for record in state.records { try takeOver(record, state.pipes) }
     }

@@ -34,6 +34,8 @@ package final class Guard {
     /// Set while the guard is about to be replaced.
     var replacing: Replacement?
     var replacements: UInt32 = 0
+    var fence = FenceDeadline()
+    var fenceTimer: EventLoop.Timer?
     /// The program that SIGHUP starts again, read before an upgrade can move it away.
     let ownPath: String
 
@@ -63,6 +65,7 @@ package final class Guard {
         if let earlier { try takeOver(earlier) }
         try adoptOthers()
         try save()
+        enforceFence()
         loop.onWake = { [unowned self] in drainHasProgressed() }
         try loop.add(signals.raw, .readable) { [unowned self] _ in signalsArrived() }
         try loop.add(listener.raw, .readable) { [unowned self] _ in connectionsWait() }
@@ -84,8 +87,10 @@ package final class Guard {
 
     /// What the next guard has to know.
     func state(pipes: [String: Int32] = [:]) -> GuardState {
-        GuardState(
+        var state = GuardState(
             records: table.sorted, replacements: replacements, groupBase: groups.unifiedBase, pipes: pipes)
+        (state.fence, state.fenceBoot) = (fence, bootID)
+        return state
     }
 
     /// Writes the state file where nothing can be refused any more; the control groups know what it would lack.
@@ -164,6 +169,7 @@ package final class Guard {
         case .forget(let name): forget(name, reply)
         case .limitations: reply(.limitations(groups.limitations + refusedLimits.sorted()))
         case .replace(let path): replace(by: path, reply)
+        case .fence(let change): reply(answer { try changeFence(change) })
         case .shutdown: reply(answer { try shutDown() })
         }
     }

@@ -1,4 +1,4 @@
-internal import CoveyGuardProtocol
+package import CoveyGuardProtocol
 package import CoveySystem
 package import CoveyValues
 internal import Glibc
@@ -13,6 +13,10 @@ package struct GuardState: Hashable, Sendable {
     package var groupBase: String?
     /// Descriptors of pipes by path; only in memory.
     package var pipes: [String: Int32] = [:]
+    /// The fence deadline.
+    package var fence = FenceDeadline()
+    /// The boot of the host that ``fence`` counts from.
+    package var fenceBoot = ""
 
     /// The format that this code writes.
     package static let version: UInt16 = 1
@@ -41,6 +45,10 @@ package struct GuardState: Hashable, Sendable {
             }
         }
         if let groupBase { writer.put(4, groupBase) }
+        if fence != FenceDeadline() {
+            writer.put(5) { fence.write(to: &$0) }
+            writer.put(6, fenceBoot)
+        }
         return writer.bytes
     }
 
@@ -53,6 +61,8 @@ package struct GuardState: Hashable, Sendable {
         for value in fields.all(1) { records.append(try ProcessRecord(from: try FieldReader(value))) }
         replacements = try fields.integer(2) ?? 0
         groupBase = try fields.text(4)
+        if let inner = try fields.fields(5) { fence = try FenceDeadline(from: inner) }
+        fenceBoot = try fields.text(6) ?? ""
         for value in fields.all(3) {
             let inner = try FieldReader(value)
             let path = try inner.required(try inner.text(1), "a pipe's path")

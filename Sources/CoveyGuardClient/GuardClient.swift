@@ -86,6 +86,9 @@ package actor GuardClient: ProcessSupervisor {
         } catch is LinkLost { return }
     }
 
+    /// Changes the fence deadline. Errors: ``ErrorCode/unsupported`` from a guard that has none.
+    package func fence(_ change: FenceChange) async throws { _ = try await call(.fence(change)) }
+
     // MARK: - ProcessSupervisor
 
     package func spawn(_ request: SpawnRequest) async throws -> SupervisedProcess {

@@ -24,6 +24,8 @@ package enum GuardRequest: Hashable, Sendable {
     case replace(path: String)
     /// End; refused while there is a process.
     case shutdown
+    /// Change the fence deadline, or what it applies to.
+    case fence(FenceChange)
 }
 
 extension GuardRequest {
@@ -32,6 +34,7 @@ extension GuardRequest {
         case spawn, list, wait, cancelWait, signal, kill, forget, limitations, replace, shutdown
         /// A spawn of what serves a folder: a guard that does not know that must not start it as an ordinary process.
         case serve
+        case fence
     }
 
     /// The packet.
@@ -47,6 +50,7 @@ extension GuardRequest {
             writer.put(1, name)
             writer.put(2, signal)
         case .replace(let path): writer.put(1, path)
+        case .fence(let change): change.write(to: &writer)
         case .limitations, .shutdown: break
         }
         return writer.bytes
@@ -77,6 +81,7 @@ extension GuardRequest {
         case .limitations: self = .limitations
         case .replace: self = .replace(path: try name())
         case .shutdown: self = .shutdown
+        case .fence: self = .fence(try FenceChange(from: fields))
         }
     }
 
@@ -93,6 +98,7 @@ extension GuardRequest {
         case .limitations: .limitations
         case .replace: .replace
         case .shutdown: .shutdown
+        case .fence: .fence
         }
     }
 }

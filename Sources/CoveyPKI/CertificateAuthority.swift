@@ -66,7 +66,8 @@ package struct CertificateAuthority: Sendable {
     /// Signs a node's public key, given in PEM form, for use as server and client. Errors: ``ErrorCode/invalid``.
     package func issue(publicKey: String, dnsName: String, now: Date, lifetime: TimeInterval) throws -> String {
         try sign(
-            try PEM.parse(publicKey: publicKey), name: "covey node", names: [.dnsName(dnsName)], isServer: true, now: now, lifetime: lifetime)
+            try PEM.parse(publicKey: publicKey), name: "covey node", names: [.dnsName(dnsName)], isServer: true,
+            now: now, lifetime: lifetime)
     }
 
     private func sign(

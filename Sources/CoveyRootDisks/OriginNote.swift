@@ -11,7 +11,9 @@ struct OriginNote {
     init(of file: String) { path = "\(file).origin" }
 
     /// Writes which image it is.
-    func write(_ image: StoredImage) throws { try writeFileAtomically(path, Array(image.digest.utf8)) }
+    func write(_ image: StoredImage) throws { try write(digest: image.digest) }
+
+    func write(digest: String) throws { try writeFileAtomically(path, Array(digest.utf8)) }
 
     /// Whether the note is there and names this image.
     func names(_ image: StoredImage) throws -> Bool {

@@ -1,6 +1,7 @@
 package import CoveyModel
 package import CoveyStorage
 internal import CoveySystem
+internal import Glibc
 
 /// Root disks by the strategy that works best on this node. A disk that is there stays what it is.
 package struct RootDisks: MachineDiskStore {
@@ -88,6 +89,16 @@ package struct RootDisks: MachineDiskStore {
 
     /// While this file exists, a raw disk may be half patched and counts as missing.
     private static func marker(_ path: String) -> String { "\(path).incomplete" }
+
+    package func install(_ file: String, at path: String, imageDigest: String) async throws {
+        try await remove(at: path)
+        try await pool.run { @Sendable () throws in
+            let target = FileDisks.file(path)
+            try OriginNote(of: target).write(digest: imageDigest)
+            try check("link", target) { link(file, target) }
+            try syncFolder(parentFolder(target))
+        }
+    }
 
     package func capacity(at path: String, over image: StoredImage) async throws -> ByteCount? {
         if try await layered.stack(at: path) != nil {

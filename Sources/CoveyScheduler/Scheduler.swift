@@ -103,7 +103,9 @@ package struct Scheduler: Sendable {
             if hasImage[index] { score += Self.imageBonus }
             if penalty == best.penalty, rank < best.rank || rank == best.rank && score <= best.score { continue }
             // Checked last, because few nodes get this far.
-            guard need.fits(in: loads[index].free), !isNew || loads[index].machines < Node.machineLimit else { continue }
+            guard need.fits(in: loads[index].free), !isNew || loads[index].machines < Node.machineLimit else {
+                continue
+            }
             best = (index, penalty, rank, score)
         }
         return best.index < 0 ? nil : best.index

@@ -109,7 +109,7 @@ package final class APIServer: Sendable {
     }
 
     /// Serves the other nodes until it is cancelled; on a voter also those that want to join.
-    package func servePeers(artifacts: any ArtifactSource) async throws {
+    package func servePeers(artifacts: any ArtifactSource, machines: any MachineReceiver) async throws {
         guard let host = context.cluster, let identity = host.identity else { return }
         let (tls, repositories) = (try NodeTLS(identity), context.repositories)
         func transport(_ port: UInt16, verifiesClients: Bool) throws -> HTTP2ServerTransport.Posix {
@@ -123,7 +123,7 @@ package final class APIServer: Sendable {
         let api = makeServer(
             try transport(identity.address.port, verifiesClients: true),
             callers: .nodeCertificate { node in try await ifFound { try await repositories.nodes.get(node) } != nil },
-            extra: [PeerService(nodes: repositories.nodes, host: host, artifacts: artifacts)])
+            extra: [PeerService(nodes: repositories.nodes, host: host, artifacts: artifacts, machines: machines)])
         let enrollment = GRPCServer(
             transport: try transport(identity.address.joinPort, verifiesClients: false),
             services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])

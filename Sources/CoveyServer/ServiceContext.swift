@@ -70,7 +70,7 @@ package struct ServiceContext: Sendable {
                     type: "Ready", state: member.isPresent ? .yes : .unknown,
                     reason: member.isPresent ? "Present" : "Silent",
                     message: member.isPresent
-                        ? "its daemon is running" : "its daemon has sent no heartbeat for at least \(Nodes.presence) s",
+                        ? "its daemon is running" : "its daemon sends no heartbeats",
                     since: node.metadata.createdAt))
             return node
         }

@@ -76,6 +76,9 @@ package protocol MachineDiskStore: RootDiskStore {
     func provision(at path: String, over image: StoredImage, size: ByteCount?, for driver: DriverName) async throws
         -> RootDisk
 
+    /// Makes a raw file on the same file system a VM's disk, by a hard link. One that is there is replaced.
+    func install(_ file: String, at path: String, imageDigest: String) async throws
+
     /// The size that a guest sees, also while it runs; nil if there is no disk.
     func capacity(at path: String, over image: StoredImage) async throws -> ByteCount?
 }

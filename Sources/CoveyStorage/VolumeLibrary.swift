@@ -34,6 +34,9 @@ package protocol VolumeLibrary: Sendable {
     /// is there. Nobody may write to the other one meanwhile. Errors: ``ErrorCode/notFound``, ``ErrorCode/exhausted``.
     func copy(_ source: VolumeID, to id: VolumeID, progress: @escaping ProgressHandler) async throws -> StoredVolume
 
+    /// Makes a raw file a volume, by a hard link where possible. One that is there is replaced.
+    func install(_ file: String, as id: VolumeID) async throws
+
     /// The volume under an id. Errors: ``ErrorCode/notFound``.
     func volume(_ id: VolumeID) async throws -> StoredVolume
 

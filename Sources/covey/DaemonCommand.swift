@@ -108,6 +108,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.store = configuration.store
         settings.nodeName = configuration.nodeName
         settings.etcd = configuration.etcd
+        settings.clusterTimeout = configuration.clusterTimeout
         settings.hasNetworks = configuration.network == .auto
         settings.namesEndpoint = configuration.names.map { ($0.address, $0.port) }
         settings.resolvers = configuration.resolvers

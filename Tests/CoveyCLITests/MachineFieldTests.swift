@@ -34,8 +34,8 @@ import Testing
     @Test("every option of vm create has a stack key, or is about the call")
     func coverage() throws {
         let aboutTheCall = ["--wait", "--timeout", "--detach", "--dry-run", "--keep-entrypoint", "--help", "--version"]
-        // The name is the VM's key under `machines`, and --init is `noInit: false`.
-        let implied = ["--name", "--init"]
+        // The name is the VM's key under `machines`, --init is `noInit: false`, and --ha is `onPartition: stop`.
+        let implied = ["--name", "--init", "--ha"]
         let options = Set(try OptionTable(VMCreateCommand.self).takesValue.keys.filter { $0.hasPrefix("--") })
             .subtracting(aboutTheCall + implied).subtracting(OptionTable.global.takesValue.keys)
         let keyed = Set(MachineField.all.compactMap(\.flag).map { "--\($0)" })

@@ -85,13 +85,14 @@ import Testing
 
     @Test("a restore raises the epochs of a cluster, and of no other store")
     func epochs() async throws {
-        let nodes = try await open().nodes
+        let repositories = try await open()
+        let nodes = repositories.nodes
         try await nodes.register(node(1))
         try await nodes.raiseEpochs()
-        #expect(try await nodes.holdsEpoch(of: nodeID(1)))
+        #expect(try await repositories.fencing.beat(nodeID(1)) != nil)
         try await nodes.formCluster(id: "c")
         try await nodes.raiseEpochs()
-        #expect(try await !nodes.holdsEpoch(of: nodeID(1)))
+        #expect(try await repositories.fencing.beat(nodeID(1)) == nil)
     }
 
     @Test("of many hosts that race for a token's last use one gets it, and a refused join uses nothing")

@@ -1,5 +1,6 @@
 import CoveyGuestProtocol
 import CoveyModel
+import CoveyStorage
 import CoveyStore
 import CoveySystem
 import CoveyTesting
@@ -13,7 +14,7 @@ import Testing
 
 /// A simulated host with a store and a node agent that can be killed and started again.
 final class Rig: Sendable {
-    let host = SimulatedHost()
+    let host: SimulatedHost
     let networks = SimulatedNetworks()
     let store: MemoryStore
     let repositories: Repositories
@@ -30,7 +31,19 @@ final class Rig: Sendable {
         Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
     }
 
+    /// Another node of the same store. It shares the simulated host, whose ledger then shows a VM that runs twice.
+    init(besides first: Rig) throws {
+        (host, store, repositories) = (first.host, first.store, first.repositories)
+        (image, kernel, network) = (first.image, first.kernel, first.network)
+        folder = "\(first.folder)/second"
+        try makeFolder(folder)
+        try writeFileAtomically("\(folder)/tools", [])
+        node = Rig.ids.next(Node.self)
+        uptime = Mutex(.zero)
+    }
+
     init() async throws {
+        host = SimulatedHost()
         store = MemoryStore()
         repositories = try await Repositories.open(store, ids: Rig.ids, now: Rig.now)
         folder = "/tmp/covey-node-\(UInt64.random(in: .min ... .max))"
@@ -70,7 +83,7 @@ final class Rig: Sendable {
     func start(
         faults: FaultPoints = FaultPoints(), settings: NodeSettings = NodeSettings(), clock: NodeClock? = nil,
         drivers: [any VMMDriver]? = nil, memoryLeft: ByteCount? = nil, repositories: Repositories? = nil,
-        preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in },
+        peers: (any MachinePeers)? = nil, preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in },
         hooks: @escaping @Sendable (MachineContext) -> [any MachineHook] = { _ in [] }
     ) throws -> NodeAgent {
         let artifacts = SimulatedArtifacts(host, tools: "\(folder)/tools")
@@ -82,19 +95,19 @@ final class Rig: Sendable {
         guard let instance = InstanceID("0badcafe") else { throw CancellationError() }
         var settings = settings
         settings.backoff = Backoff(first: .milliseconds(5), ceiling: .milliseconds(40))
-        let made = NodeAgent(
-            MachineHost(
-                node: node, instance: instance, layout: layout, repositories: repositories ?? self.repositories,
-                drivers: drivers ?? [SimulatedDriver(host)], supervisor: host, memories: SimulatedMemories(host),
-                images: artifacts, kernels: artifacts,
-                disks: artifacts, volumes: SimulatedVolumes(host, folder: "\(folder)/volumes"),
-                folders: SimulatedFolders(host), guests: SimulatedConnector(host), clock: clock, network: networks,
-                names: networks, faults: faults,
-                logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), settings: settings,
-                bootID: host.bootID,
-                makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") },
-                memoryLeft: { memoryLeft }, preflight: preflight),
-            extraHooks: hooks)
+        var adapters = MachineHost(
+            node: node, instance: instance, layout: layout, repositories: repositories ?? self.repositories,
+            drivers: drivers ?? [SimulatedDriver(host)], supervisor: host, memories: SimulatedMemories(host),
+            images: artifacts, kernels: artifacts,
+            disks: artifacts, volumes: SimulatedVolumes(host, folder: "\(folder)/volumes"),
+            folders: SimulatedFolders(host), guests: SimulatedConnector(host), clock: clock, network: networks,
+            names: networks, faults: faults,
+            logger: Logger(label: "test", factory: { _ in SwiftLogNoOpLogHandler() }), settings: settings,
+            bootID: host.bootID,
+            makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") },
+            memoryLeft: { memoryLeft }, preflight: preflight)
+        adapters.peers = peers
+        let made = NodeAgent(adapters, extraHooks: hooks)
         let task = Task { try await made.run() }
         agent.withLock { $0 = (made, task) }
         return made

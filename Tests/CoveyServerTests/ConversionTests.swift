@@ -250,6 +250,7 @@ import Testing
                 ], conditions: Self.conditions))
         #expect(try Node(Covey_V1_Node(node)) == node)
         node.status.bootID = "b"
+        node.status.features = ["migration", "unknown"]
         #expect(try Node(Covey_V1_Node(node)) == node)
         let record = ExecRecord(
             id: "x", arguments: ["a"], running: false, exitCode: 3, startedAt: Timestamp(milliseconds: 4),

@@ -13,6 +13,9 @@ int covey_clone_file(int to, int from);
 int64_t covey_next_data(int file, int64_t from);
 int64_t covey_next_hole(int file, int64_t from);
 
+/// Deallocates a range of a file, and keeps its length. Returns 0, or -1 with errno.
+int covey_punch_hole(int file, int64_t offset, int64_t length);
+
 // copy_file_range(2) from one offset to the same one.
 ssize_t covey_copy_range(int from, int to, int64_t offset, size_t count);
 

@@ -183,6 +183,7 @@ extension OperationKind: WireEnumeration {
         case .suspendMachine: .suspendMachine
         case .forkMachine: .forkMachine
         case .snapshotMachine: .snapshotMachine
+        case .migrateMachine: .migrateMachine
         case .deleteSnapshot: .deleteSnapshot
         }
     }

@@ -75,6 +75,8 @@ extension EventReason: WireEnumeration {
         case .expiring: .expiring
         case .idle: .idle
         case .joinRefused: .joinRefused
+        case .migrated: .migrated
+        case .failover: .failover
         }
     }
 }

@@ -40,6 +40,7 @@ extension Covey_V1_Node {
         if let amount = model.status.reserved { status.reserved = Covey_V1_Resources(amount) }
         if let count = model.status.machines { status.machines = Int64(count) }
         status.voter = model.status.voter
+        status.features = model.status.features
         if let endpoint = model.status.etcd { status.etcd = endpoint }
         spec = Covey_V1_NodeSpec(model.spec)
     }
@@ -88,6 +89,7 @@ extension Node {
         if message.status.hasReserved { status.reserved = try Resources(message.status.reserved) }
         if message.status.hasMachines { status.machines = try Int(wire: message.status.machines, "status.machines") }
         status.voter = message.status.voter
+        status.features = message.status.features
         if message.status.hasEtcd { status.etcd = message.status.etcd }
         spec = NodeSpec(message.spec)
     }

@@ -26,6 +26,8 @@ extension Covey_V1_Placement {
         colocate = model.colocate.map(\.description)
         if let value = model.priority { priority = Int64(value) }
         preemptible = model.preemptible
+        onPartition = model.onPartition.wire
+        if let interval = model.replicateMilliseconds { replicateMilliseconds = interval }
     }
 }
 
@@ -47,6 +49,8 @@ extension Placement {
         colocate = try message.colocate.converted(rule)
         if message.hasPriority { priority = try Int(wire: message.priority, "placement.priority") }
         preemptible = message.preemptible
+        onPartition = try PartitionPolicy.optional(message.onPartition, "placement.on_partition")
+        if message.hasReplicateMilliseconds { replicateMilliseconds = message.replicateMilliseconds }
     }
 }
 

@@ -124,6 +124,7 @@ extension Covey_V1_MachineStatus {
         if let template = model.beganWith { beganWith = template.description }
         if let snapshot = model.lastSnapshot { lastSnapshot = snapshot.description }
         if let layers = model.diskLayers { diskLayers = Int64(layers) }
+        if let copy = model.replica { replica = Covey_V1_ReplicaStatus(copy) }
         if let template = model.forking { forking = template.description }
     }
 }
@@ -166,6 +167,7 @@ extension MachineStatus {
             lastSnapshot = try SnapshotID(wire: message.lastSnapshot, "status.last_snapshot")
         }
         if message.hasDiskLayers { diskLayers = try Int(wire: message.diskLayers, "status.disk_layers") }
+        if message.hasReplica { replica = try ReplicaStatus(message.replica) }
         if message.hasForking { forking = try TemplateID(wire: message.forking, "status.forking") }
     }
 }

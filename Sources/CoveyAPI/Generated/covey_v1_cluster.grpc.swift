@@ -113,6 +113,19 @@ package enum Covey_V1_Cluster: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Hold" metadata.
+        package enum Hold: Sendable {
+            /// Request type for "Hold".
+            package typealias Input = Covey_V1_HoldClusterRequest
+            /// Response type for "Hold".
+            package typealias Output = Covey_V1_ChangeClusterResponse
+            /// Descriptor for "Hold".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Cluster"),
+                method: "Hold",
+                type: .unary
+            )
+        }
         /// Namespace for "CreateToken" metadata.
         package enum CreateToken: Sendable {
             /// Request type for "CreateToken".
@@ -161,6 +174,7 @@ package enum Covey_V1_Cluster: Sendable {
             Status.descriptor,
             CheckPeers.descriptor,
             RotateCA.descriptor,
+            Hold.descriptor,
             CreateToken.descriptor,
             ListTokens.descriptor,
             DeleteToken.descriptor
@@ -317,6 +331,24 @@ extension Covey_V1_Cluster {
         /// - Returns: A streaming response of `Covey_V1_ChangeClusterResponse` messages.
         func rotateCA(
             request: GRPCCore.StreamingServerRequest<Covey_V1_RotateCARequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse>
+
+        /// Handle the "Hold" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_HoldClusterRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ChangeClusterResponse` messages.
+        func hold(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_HoldClusterRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse>
 
@@ -513,6 +545,24 @@ extension Covey_V1_Cluster {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>
 
+        /// Handle the "Hold" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_HoldClusterRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ChangeClusterResponse` message.
+        func hold(
+            request: GRPCCore.ServerRequest<Covey_V1_HoldClusterRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>
+
         /// Handle the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -704,6 +754,24 @@ extension Covey_V1_Cluster {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ChangeClusterResponse
 
+        /// Handle the "Hold" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_HoldClusterRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ChangeClusterResponse` to respond with.
+        func hold(
+            request: Covey_V1_HoldClusterRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ChangeClusterResponse
+
         /// Handle the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -842,6 +910,17 @@ extension Covey_V1_Cluster.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Cluster.Method.Hold.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_HoldClusterRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ChangeClusterResponse>(),
+            handler: { request, context in
+                try await self.hold(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Cluster.Method.CreateToken.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateJoinTokenRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateJoinTokenResponse>(),
@@ -951,6 +1030,17 @@ extension Covey_V1_Cluster.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse> {
         let response = try await self.rotateCA(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func hold(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_HoldClusterRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ChangeClusterResponse> {
+        let response = try await self.hold(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1078,6 +1168,19 @@ extension Covey_V1_Cluster.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse> {
         return GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>(
             message: try await self.rotateCA(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func hold(
+        request: GRPCCore.ServerRequest<Covey_V1_HoldClusterRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_ChangeClusterResponse>(
+            message: try await self.hold(
                 request: request.message,
                 context: context
             ),
@@ -1294,6 +1397,29 @@ extension Covey_V1_Cluster {
         func rotateCA<Result>(
             request: GRPCCore.ClientRequest<Covey_V1_RotateCARequest>,
             serializer: some GRPCCore.MessageSerializer<Covey_V1_RotateCARequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ChangeClusterResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Hold" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_HoldClusterRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_HoldClusterRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ChangeClusterResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func hold<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_HoldClusterRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_HoldClusterRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ChangeClusterResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result
@@ -1627,6 +1753,40 @@ extension Covey_V1_Cluster {
             )
         }
 
+        /// Call the "Hold" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_HoldClusterRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_HoldClusterRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ChangeClusterResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func hold<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_HoldClusterRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_HoldClusterRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ChangeClusterResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Cluster.Method.Hold.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "CreateToken" method.
         ///
         /// > Source IDL Documentation:
@@ -1931,6 +2091,35 @@ extension Covey_V1_Cluster.ClientProtocol {
         try await self.rotateCA(
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RotateCARequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ChangeClusterResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Hold" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_HoldClusterRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func hold<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_HoldClusterRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.hold(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_HoldClusterRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ChangeClusterResponse>(),
             options: options,
             onResponse: handleResponse
@@ -2253,6 +2442,39 @@ extension Covey_V1_Cluster.ClientProtocol {
             metadata: metadata
         )
         return try await self.rotateCA(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Hold" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Keeps HA VMs running, and where they are, through a planned outage. Returns once every ready node has confirmed it.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func hold<Result>(
+        _ message: Covey_V1_HoldClusterRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ChangeClusterResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_HoldClusterRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.hold(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -48,6 +48,8 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
   case expiring // = 124
   case idle // = 125
   case joinRefused // = 400
+  case migrated // = 401
+  case failover // = 402
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -80,6 +82,8 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     case 124: self = .expiring
     case 125: self = .idle
     case 400: self = .joinRefused
+    case 401: self = .migrated
+    case 402: self = .failover
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -110,6 +114,8 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     case .expiring: return 124
     case .idle: return 125
     case .joinRefused: return 400
+    case .migrated: return 401
+    case .failover: return 402
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -140,6 +146,8 @@ package nonisolated enum Covey_V1_EventReason: SwiftProtobuf.Enum, Swift.CaseIte
     .expiring,
     .idle,
     .joinRefused,
+    .migrated,
+    .failover,
   ]
 
 }
@@ -310,7 +318,7 @@ package nonisolated struct Covey_V1_WatchEventsRequest: Sendable {
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_EventReason: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EVENT_REASON_UNSPECIFIED\0\u{1}EVENT_REASON_CREATED\0\u{1}EVENT_REASON_SCHEDULED\0\u{1}EVENT_REASON_STARTED\0\u{1}EVENT_REASON_READY\0\u{1}EVENT_REASON_STOPPED\0\u{1}EVENT_REASON_CRASHED\0\u{1}EVENT_REASON_RESTARTING\0\u{1}EVENT_REASON_START_FAILED\0\u{1}EVENT_REASON_DELETED\0\u{1}EVENT_REASON_IMAGE_READY\0\u{1}EVENT_REASON_IMAGE_FAILED\0\u{1}EVENT_REASON_VOLUME_ATTACHED\0\u{1}EVENT_REASON_VOLUME_DETACHED\0\u{1}EVENT_REASON_CONDITION_CHANGED\0\u{1}EVENT_REASON_OPERATION_FAILED\0\u{1}EVENT_REASON_EGRESS_DENIED\0\u{2}h\u{1}EVENT_REASON_PAUSED\0\u{1}EVENT_REASON_RESUMED\0\u{1}EVENT_REASON_HEALTHY\0\u{1}EVENT_REASON_UNHEALTHY\0\u{1}EVENT_REASON_EXPIRING\0\u{1}EVENT_REASON_IDLE\0\u{2}S\u{4}EVENT_REASON_JOIN_REFUSED\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EVENT_REASON_UNSPECIFIED\0\u{1}EVENT_REASON_CREATED\0\u{1}EVENT_REASON_SCHEDULED\0\u{1}EVENT_REASON_STARTED\0\u{1}EVENT_REASON_READY\0\u{1}EVENT_REASON_STOPPED\0\u{1}EVENT_REASON_CRASHED\0\u{1}EVENT_REASON_RESTARTING\0\u{1}EVENT_REASON_START_FAILED\0\u{1}EVENT_REASON_DELETED\0\u{1}EVENT_REASON_IMAGE_READY\0\u{1}EVENT_REASON_IMAGE_FAILED\0\u{1}EVENT_REASON_VOLUME_ATTACHED\0\u{1}EVENT_REASON_VOLUME_DETACHED\0\u{1}EVENT_REASON_CONDITION_CHANGED\0\u{1}EVENT_REASON_OPERATION_FAILED\0\u{1}EVENT_REASON_EGRESS_DENIED\0\u{2}h\u{1}EVENT_REASON_PAUSED\0\u{1}EVENT_REASON_RESUMED\0\u{1}EVENT_REASON_HEALTHY\0\u{1}EVENT_REASON_UNHEALTHY\0\u{1}EVENT_REASON_EXPIRING\0\u{1}EVENT_REASON_IDLE\0\u{2}S\u{4}EVENT_REASON_JOIN_REFUSED\0\u{1}EVENT_REASON_MIGRATED\0\u{1}EVENT_REASON_FAILOVER\0")
 }
 
 nonisolated extension Covey_V1_Event: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

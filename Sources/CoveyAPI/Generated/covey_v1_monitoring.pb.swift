@@ -536,6 +536,12 @@ package nonisolated struct Covey_V1_NodeStatus: @unchecked Sendable {
   /// Clears the value of `etcd`. Subsequent reads from it will return its default value.
   package mutating func clearEtcd() {_uniqueStorage()._etcd = nil}
 
+  /// Its features that stay off until every node has them.
+  package var features: [String] {
+    get {_storage._features}
+    set {_uniqueStorage()._features = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1097,7 +1103,7 @@ nonisolated extension Covey_V1_DriverFacts: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0\u{1}features\0")
 
   fileprivate class _StorageClass {
     var _instance: String = String()
@@ -1117,6 +1123,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
     var _machines: Int64? = nil
     var _voter: Bool = false
     var _etcd: String? = nil
+    var _features: [String] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1144,6 +1151,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       _machines = source._machines
       _voter = source._voter
       _etcd = source._etcd
+      _features = source._features
     }
   }
 
@@ -1179,6 +1187,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         case 404: try { try decoder.decodeSingularInt64Field(value: &_storage._machines) }()
         case 405: try { try decoder.decodeSingularBoolField(value: &_storage._voter) }()
         case 406: try { try decoder.decodeSingularStringField(value: &_storage._etcd) }()
+        case 407: try { try decoder.decodeRepeatedStringField(value: &_storage._features) }()
         default: break
         }
       }
@@ -1242,6 +1251,9 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       try { if let v = _storage._etcd {
         try visitor.visitSingularStringField(value: v, fieldNumber: 406)
       } }()
+      if !_storage._features.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._features, fieldNumber: 407)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1268,6 +1280,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         if _storage._machines != rhs_storage._machines {return false}
         if _storage._voter != rhs_storage._voter {return false}
         if _storage._etcd != rhs_storage._etcd {return false}
+        if _storage._features != rhs_storage._features {return false}
         return true
       }
       if !storagesAreEqual {return false}

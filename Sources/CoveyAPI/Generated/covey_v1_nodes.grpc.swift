@@ -48,10 +48,24 @@ package enum Covey_V1_Nodes: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Drain" metadata.
+        package enum Drain: Sendable {
+            /// Request type for "Drain".
+            package typealias Input = Covey_V1_DrainNodeRequest
+            /// Response type for "Drain".
+            package typealias Output = Covey_V1_DrainStep
+            /// Descriptor for "Drain".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Nodes"),
+                method: "Drain",
+                type: .serverStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Nodes" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Update.descriptor,
-            Explain.descriptor
+            Explain.descriptor,
+            Drain.descriptor
         ]
     }
 }
@@ -113,6 +127,24 @@ extension Covey_V1_Nodes {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ExplainPlacementRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ExplainPlacementResponse>
+
+        /// Handle the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_DrainNodeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_DrainStep` messages.
+        func drain(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_DrainNodeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
     }
 
     /// Service protocol for the "covey.v1.Nodes" service.
@@ -158,6 +190,24 @@ extension Covey_V1_Nodes {
             request: GRPCCore.ServerRequest<Covey_V1_ExplainPlacementRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ExplainPlacementResponse>
+
+        /// Handle the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_DrainStep` messages.
+        func drain(
+            request: GRPCCore.ServerRequest<Covey_V1_DrainNodeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>
     }
 
     /// Simple service protocol for the "covey.v1.Nodes" service.
@@ -201,6 +251,25 @@ extension Covey_V1_Nodes {
             request: Covey_V1_ExplainPlacementRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ExplainPlacementResponse
+
+        /// Handle the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_DrainNodeRequest` message.
+        ///   - response: A response stream of `Covey_V1_DrainStep` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func drain(
+            request: Covey_V1_DrainNodeRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_DrainStep>,
+            context: GRPCCore.ServerContext
+        ) async throws
     }
 }
 
@@ -225,6 +294,17 @@ extension Covey_V1_Nodes.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ExplainPlacementResponse>(),
             handler: { request, context in
                 try await self.explain(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Nodes.Method.Drain.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DrainNodeRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DrainStep>(),
+            handler: { request, context in
+                try await self.drain(
                     request: request,
                     context: context
                 )
@@ -257,6 +337,17 @@ extension Covey_V1_Nodes.ServiceProtocol {
         )
         return GRPCCore.StreamingServerResponse(single: response)
     }
+
+    package func drain(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_DrainNodeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep> {
+        let response = try await self.drain(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
 }
 
 // Default implementation of methods from 'ServiceProtocol'.
@@ -285,6 +376,23 @@ extension Covey_V1_Nodes.SimpleServiceProtocol {
                 context: context
             ),
             metadata: [:]
+        )
+    }
+
+    package func drain(
+        request: GRPCCore.ServerRequest<Covey_V1_DrainNodeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_DrainStep> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_DrainStep>(
+            metadata: [:],
+            producer: { writer in
+                try await self.drain(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
         )
     }
 }
@@ -342,6 +450,29 @@ extension Covey_V1_Nodes {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ExplainPlacementResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ExplainPlacementResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_DrainNodeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DrainStep` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func drain<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_DrainNodeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_DrainNodeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DrainStep>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -428,6 +559,38 @@ extension Covey_V1_Nodes {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_DrainNodeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_DrainStep` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func drain<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_DrainNodeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_DrainNodeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_DrainStep>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Nodes.Method.Drain.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -487,6 +650,33 @@ extension Covey_V1_Nodes.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ExplainPlacementRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ExplainPlacementResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Drain" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func drain<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_DrainNodeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.drain(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DrainNodeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_DrainStep>(),
             options: options,
             onResponse: handleResponse
         )
@@ -556,6 +746,37 @@ extension Covey_V1_Nodes.ClientProtocol {
             metadata: metadata
         )
         return try await self.explain(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Drain" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func drain<Result>(
+        _ message: Covey_V1_DrainNodeRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_DrainStep>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_DrainNodeRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.drain(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -22,6 +22,96 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
   typealias Version = _2
 }
 
+package nonisolated enum Covey_V1_PartitionPolicy: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+
+  /// The VM keeps running, and is never moved.
+  case keep // = 1
+
+  /// The VM is killed, and restarted on another node.
+  case stop // = 2
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .keep
+    case 2: self = .stop
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .keep: return 1
+    case .stop: return 2
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Covey_V1_PartitionPolicy] = [
+    .unspecified,
+    .keep,
+    .stop,
+  ]
+
+}
+
+package nonisolated enum Covey_V1_MigrationMode: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+
+  /// The least disruptive mode that the VM supports.
+  case auto // = 1
+
+  /// The memory is saved, transferred and restored.
+  case suspend // = 2
+
+  /// The VM is shut down, and boots on the other node.
+  case cold // = 3
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .auto
+    case 2: self = .suspend
+    case 3: self = .cold
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .auto: return 1
+    case .suspend: return 2
+    case .cold: return 3
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Covey_V1_MigrationMode] = [
+    .unspecified,
+    .auto,
+    .suspend,
+    .cold,
+  ]
+
+}
+
 package nonisolated enum Covey_V1_PlacementStrategy: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -126,6 +216,19 @@ package nonisolated struct Covey_V1_Placement: Sendable {
   /// Whether it may be stopped for a VM of higher priority.
   package var preemptible: Bool = false
 
+  /// What happens when its node is cut off. Default: keep.
+  package var onPartition: Covey_V1_PartitionPolicy = .unspecified
+
+  /// How often its disks are copied to another node. Unset is never.
+  package var replicateMilliseconds: Int64 {
+    get {_replicateMilliseconds ?? 0}
+    set {_replicateMilliseconds = newValue}
+  }
+  /// Returns true if `replicateMilliseconds` has been explicitly set.
+  package var hasReplicateMilliseconds: Bool {self._replicateMilliseconds != nil}
+  /// Clears the value of `replicateMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearReplicateMilliseconds() {self._replicateMilliseconds = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -133,6 +236,37 @@ package nonisolated struct Covey_V1_Placement: Sendable {
   fileprivate var _node: String? = nil
   fileprivate var _nodeID: String? = nil
   fileprivate var _priority: Int64? = nil
+  fileprivate var _replicateMilliseconds: Int64? = nil
+}
+
+/// The newest complete copy of a VM's disks on another node.
+package nonisolated struct Covey_V1_ReplicaStatus: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var node: String = String()
+
+  /// The instant whose data it holds.
+  package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_takenAt = newValue}
+  }
+  /// Returns true if `takenAt` has been explicitly set.
+  package var hasTakenAt: Bool {self._takenAt != nil}
+  /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
+  package mutating func clearTakenAt() {self._takenAt = nil}
+
+  package var volumes: [String] = []
+
+  /// The data that its last update transferred.
+  package var transferredBytes: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
 /// Whether a node can take a VM.
@@ -168,13 +302,21 @@ package nonisolated struct Covey_V1_NodeVerdict: Sendable {
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
+nonisolated extension Covey_V1_PartitionPolicy: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0PARTITION_POLICY_UNSPECIFIED\0\u{1}PARTITION_POLICY_KEEP\0\u{1}PARTITION_POLICY_STOP\0")
+}
+
+nonisolated extension Covey_V1_MigrationMode: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0MIGRATION_MODE_UNSPECIFIED\0\u{1}MIGRATION_MODE_AUTO\0\u{1}MIGRATION_MODE_SUSPEND\0\u{1}MIGRATION_MODE_COLD\0")
+}
+
 nonisolated extension Covey_V1_PlacementStrategy: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0PLACEMENT_STRATEGY_UNSPECIFIED\0\u{1}PLACEMENT_STRATEGY_MOST_AVAILABLE\0\u{1}PLACEMENT_STRATEGY_LEAST_AVAILABLE\0\u{1}PLACEMENT_STRATEGY_ROUND_ROBIN\0\u{1}PLACEMENT_STRATEGY_LOWEST_COST\0\u{1}PLACEMENT_STRATEGY_MANUAL\0")
 }
 
 nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Placement"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}node_id\0\u{3}node_labels\0\u{1}tolerations\0\u{1}strategy\0\u{1}spread\0\u{1}colocate\0\u{1}priority\0\u{1}preemptible\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}node_id\0\u{3}node_labels\0\u{1}tolerations\0\u{1}strategy\0\u{1}spread\0\u{1}colocate\0\u{1}priority\0\u{1}preemptible\0\u{3}on_partition\0\u{3}replicate_milliseconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -191,6 +333,8 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
       case 7: try { try decoder.decodeRepeatedStringField(value: &self.colocate) }()
       case 8: try { try decoder.decodeSingularInt64Field(value: &self._priority) }()
       case 9: try { try decoder.decodeSingularBoolField(value: &self.preemptible) }()
+      case 10: try { try decoder.decodeSingularEnumField(value: &self.onPartition) }()
+      case 11: try { try decoder.decodeSingularInt64Field(value: &self._replicateMilliseconds) }()
       default: break
       }
     }
@@ -228,6 +372,12 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
     if self.preemptible != false {
       try visitor.visitSingularBoolField(value: self.preemptible, fieldNumber: 9)
     }
+    if self.onPartition != .unspecified {
+      try visitor.visitSingularEnumField(value: self.onPartition, fieldNumber: 10)
+    }
+    try { if let v = self._replicateMilliseconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 11)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -241,6 +391,57 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.colocate != rhs.colocate {return false}
     if lhs._priority != rhs._priority {return false}
     if lhs.preemptible != rhs.preemptible {return false}
+    if lhs.onPartition != rhs.onPartition {return false}
+    if lhs._replicateMilliseconds != rhs._replicateMilliseconds {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ReplicaStatus"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}volumes\0\u{3}transferred_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.volumes) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.transferredBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 1)
+    }
+    try { if let v = self._takenAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if !self.volumes.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.volumes, fieldNumber: 3)
+    }
+    if self.transferredBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.transferredBytes, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ReplicaStatus, rhs: Covey_V1_ReplicaStatus) -> Bool {
+    if lhs.node != rhs.node {return false}
+    if lhs._takenAt != rhs._takenAt {return false}
+    if lhs.volumes != rhs.volumes {return false}
+    if lhs.transferredBytes != rhs.transferredBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -308,6 +308,19 @@ package enum Covey_V1_VirtualMachines: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Migrate" metadata.
+        package enum Migrate: Sendable {
+            /// Request type for "Migrate".
+            package typealias Input = Covey_V1_MigrateVirtualMachineRequest
+            /// Response type for "Migrate".
+            package typealias Output = Covey_V1_MigrateVirtualMachineResponse
+            /// Descriptor for "Migrate".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.VirtualMachines"),
+                method: "Migrate",
+                type: .unary
+            )
+        }
         /// Namespace for "Fork" metadata.
         package enum Fork: Sendable {
             /// Request type for "Fork".
@@ -345,6 +358,7 @@ package enum Covey_V1_VirtualMachines: Sendable {
             Pause.descriptor,
             Resume.descriptor,
             Suspend.descriptor,
+            Migrate.descriptor,
             Fork.descriptor
         ]
     }
@@ -772,6 +786,24 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
 
+        /// Handle the "Migrate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_MigrateVirtualMachineRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_MigrateVirtualMachineResponse` messages.
+        func migrate(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_MigrateVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_MigrateVirtualMachineResponse>
+
         /// Handle the "Fork" method.
         ///
         /// > Source IDL Documentation:
@@ -1198,6 +1230,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.ServerRequest<Covey_V1_SuspendVirtualMachineRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
+
+        /// Handle the "Migrate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MigrateVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_MigrateVirtualMachineResponse` message.
+        func migrate(
+            request: GRPCCore.ServerRequest<Covey_V1_MigrateVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_MigrateVirtualMachineResponse>
 
         /// Handle the "Fork" method.
         ///
@@ -1628,6 +1678,24 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VirtualMachineMutation
 
+        /// Handle the "Migrate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_MigrateVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_MigrateVirtualMachineResponse` to respond with.
+        func migrate(
+            request: Covey_V1_MigrateVirtualMachineRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_MigrateVirtualMachineResponse
+
         /// Handle the "Fork" method.
         ///
         /// > Source IDL Documentation:
@@ -1895,6 +1963,17 @@ extension Covey_V1_VirtualMachines.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_VirtualMachines.Method.Migrate.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_MigrateVirtualMachineRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_MigrateVirtualMachineResponse>(),
+            handler: { request, context in
+                try await self.migrate(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_VirtualMachines.Method.Fork.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ForkVirtualMachineRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VirtualMachineMutation>(),
@@ -2125,6 +2204,17 @@ extension Covey_V1_VirtualMachines.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation> {
         let response = try await self.suspend(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func migrate(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_MigrateVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_MigrateVirtualMachineResponse> {
+        let response = try await self.migrate(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2441,6 +2531,19 @@ extension Covey_V1_VirtualMachines.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation> {
         return GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>(
             message: try await self.suspend(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func migrate(
+        request: GRPCCore.ServerRequest<Covey_V1_MigrateVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_MigrateVirtualMachineResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_MigrateVirtualMachineResponse>(
+            message: try await self.migrate(
                 request: request.message,
                 context: context
             ),
@@ -2979,6 +3082,29 @@ extension Covey_V1_VirtualMachines {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineMutation>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Migrate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MigrateVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_MigrateVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_MigrateVirtualMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func migrate<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_MigrateVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_MigrateVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_MigrateVirtualMachineResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_MigrateVirtualMachineResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Fork" method.
@@ -3765,6 +3891,40 @@ extension Covey_V1_VirtualMachines {
             )
         }
 
+        /// Call the "Migrate" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MigrateVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_MigrateVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_MigrateVirtualMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func migrate<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_MigrateVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_MigrateVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_MigrateVirtualMachineResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_MigrateVirtualMachineResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_VirtualMachines.Method.Migrate.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Fork" method.
         ///
         /// > Source IDL Documentation:
@@ -4429,6 +4589,35 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_SuspendVirtualMachineRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VirtualMachineMutation>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Migrate" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_MigrateVirtualMachineRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func migrate<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_MigrateVirtualMachineRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_MigrateVirtualMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.migrate(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_MigrateVirtualMachineRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_MigrateVirtualMachineResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -5181,6 +5370,39 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             metadata: metadata
         )
         return try await self.suspend(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Migrate" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Moves a VM with its disks and volumes to another node. After a failure or cancellation it stays where it was.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func migrate<Result>(
+        _ message: Covey_V1_MigrateVirtualMachineRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_MigrateVirtualMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_MigrateVirtualMachineRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.migrate(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -1834,6 +1834,16 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   /// Clears the value of `diskLayers`. Subsequent reads from it will return its default value.
   package mutating func clearDiskLayers() {_uniqueStorage()._diskLayers = nil}
 
+  /// The copy of its disks that a failover starts from.
+  package var replica: Covey_V1_ReplicaStatus {
+    get {_storage._replica ?? Covey_V1_ReplicaStatus()}
+    set {_uniqueStorage()._replica = newValue}
+  }
+  /// Returns true if `replica` has been explicitly set.
+  package var hasReplica: Bool {_storage._replica != nil}
+  /// Clears the value of `replica`. Subsequent reads from it will return its default value.
+  package mutating func clearReplica() {_uniqueStorage()._replica = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2485,6 +2495,64 @@ package nonisolated struct Covey_V1_SuspendVirtualMachineRequest: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+package nonisolated struct Covey_V1_MigrateVirtualMachineRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var requestID: String = String()
+
+  package var name: String = String()
+
+  /// The target's name or ID. Default: the scheduler's choice.
+  package var node: String {
+    get {_node ?? String()}
+    set {_node = newValue}
+  }
+  /// Returns true if `node` has been explicitly set.
+  package var hasNode: Bool {self._node != nil}
+  /// Clears the value of `node`. Subsequent reads from it will return its default value.
+  package mutating func clearNode() {self._node = nil}
+
+  /// Default: auto.
+  package var mode: Covey_V1_MigrationMode = .unspecified
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _node: String? = nil
+}
+
+package nonisolated struct Covey_V1_MigrateVirtualMachineResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var mutation: Covey_V1_VirtualMachineMutation {
+    get {_mutation ?? Covey_V1_VirtualMachineMutation()}
+    set {_mutation = newValue}
+  }
+  /// Returns true if `mutation` has been explicitly set.
+  package var hasMutation: Bool {self._mutation != nil}
+  /// Clears the value of `mutation`. Subsequent reads from it will return its default value.
+  package mutating func clearMutation() {self._mutation = nil}
+
+  /// The target's name.
+  package var node: String = String()
+
+  /// The mode that is used: suspend or cold.
+  package var mode: Covey_V1_MigrationMode = .unspecified
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _mutation: Covey_V1_VirtualMachineMutation? = nil
 }
 
 package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
@@ -5229,7 +5297,7 @@ nonisolated extension Covey_V1_TimelineStage: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}phase\0\u{1}node\0\u{1}driver\0\u{1}accel\0\u{1}pid\0\u{3}run_generation\0\u{3}observed_generation\0\u{3}observed_restart\0\u{1}addresses\0\u{1}ports\0\u{1}conditions\0\u{1}timeline\0\u{1}restarts\0\u{3}exit_code\0\u{3}last_end\0\u{3}last_error\0\u{3}started_at\0\u{3}ended_at\0\u{3}observed_start\0\u{2}\u{15}volumes\0\u{4}2ssh_host_key\0\u{2}\u{a}shape\0\u{3}copied_from\0\u{3}needs_identity\0\u{4}\u{12}last_activity\0\u{3}boot_id\0\u{4}\u{13}has_files\0\u{4}(agent_version\0\u{2}x\u{1}suspended\0\u{2}\u{a}forked\0\u{3}began_with\0\u{1}forking\0\u{3}last_snapshot\0\u{3}disk_layers\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}phase\0\u{1}node\0\u{1}driver\0\u{1}accel\0\u{1}pid\0\u{3}run_generation\0\u{3}observed_generation\0\u{3}observed_restart\0\u{1}addresses\0\u{1}ports\0\u{1}conditions\0\u{1}timeline\0\u{1}restarts\0\u{3}exit_code\0\u{3}last_end\0\u{3}last_error\0\u{3}started_at\0\u{3}ended_at\0\u{3}observed_start\0\u{2}\u{15}volumes\0\u{4}2ssh_host_key\0\u{2}\u{a}shape\0\u{3}copied_from\0\u{3}needs_identity\0\u{4}\u{12}last_activity\0\u{3}boot_id\0\u{4}\u{13}has_files\0\u{4}(agent_version\0\u{2}x\u{1}suspended\0\u{2}\u{a}forked\0\u{3}began_with\0\u{1}forking\0\u{3}last_snapshot\0\u{3}disk_layers\0\u{2}V\u{1}replica\0")
 
   fileprivate class _StorageClass {
     var _phase: Covey_V1_MachinePhase = .unspecified
@@ -5266,6 +5334,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
     var _forking: String? = nil
     var _lastSnapshot: String? = nil
     var _diskLayers: Int64? = nil
+    var _replica: Covey_V1_ReplicaStatus? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5310,6 +5379,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
       _forking = source._forking
       _lastSnapshot = source._lastSnapshot
       _diskLayers = source._diskLayers
+      _replica = source._replica
     }
   }
 
@@ -5362,6 +5432,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
         case 312: try { try decoder.decodeSingularStringField(value: &_storage._forking) }()
         case 313: try { try decoder.decodeSingularStringField(value: &_storage._lastSnapshot) }()
         case 314: try { try decoder.decodeSingularInt64Field(value: &_storage._diskLayers) }()
+        case 400: try { try decoder.decodeSingularMessageField(value: &_storage._replica) }()
         default: break
         }
       }
@@ -5476,6 +5547,9 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
       try { if let v = _storage._diskLayers {
         try visitor.visitSingularInt64Field(value: v, fieldNumber: 314)
       } }()
+      try { if let v = _storage._replica {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5519,6 +5593,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
         if _storage._forking != rhs_storage._forking {return false}
         if _storage._lastSnapshot != rhs_storage._lastSnapshot {return false}
         if _storage._diskLayers != rhs_storage._diskLayers {return false}
+        if _storage._replica != rhs_storage._replica {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -6438,6 +6513,104 @@ nonisolated extension Covey_V1_SuspendVirtualMachineRequest: SwiftProtobuf.Messa
     if lhs.tenant != rhs.tenant {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_MigrateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MigrateVirtualMachineRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}node\0\u{1}mode\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._node) }()
+      case 5: try { try decoder.decodeSingularEnumField(value: &self.mode) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
+    }
+    try { if let v = self._node {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    if self.mode != .unspecified {
+      try visitor.visitSingularEnumField(value: self.mode, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_MigrateVirtualMachineRequest, rhs: Covey_V1_MigrateVirtualMachineRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs._node != rhs._node {return false}
+    if lhs.mode != rhs.mode {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_MigrateVirtualMachineResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MigrateVirtualMachineResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mutation\0\u{1}node\0\u{1}mode\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._mutation) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.node) }()
+      case 3: try { try decoder.decodeSingularEnumField(value: &self.mode) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._mutation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.node.isEmpty {
+      try visitor.visitSingularStringField(value: self.node, fieldNumber: 2)
+    }
+    if self.mode != .unspecified {
+      try visitor.visitSingularEnumField(value: self.mode, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_MigrateVirtualMachineResponse, rhs: Covey_V1_MigrateVirtualMachineResponse) -> Bool {
+    if lhs._mutation != rhs._mutation {return false}
+    if lhs.node != rhs.node {return false}
+    if lhs.mode != rhs.mode {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

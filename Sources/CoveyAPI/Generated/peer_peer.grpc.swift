@@ -853,11 +853,39 @@ package enum Covey_Peer_Peers: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "PrepareMachine" metadata.
+        package enum PrepareMachine: Sendable {
+            /// Request type for "PrepareMachine".
+            package typealias Input = Covey_Peer_PrepareMachineRequest
+            /// Response type for "PrepareMachine".
+            package typealias Output = Covey_Peer_PrepareMachineResponse
+            /// Descriptor for "PrepareMachine".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "PrepareMachine",
+                type: .unary
+            )
+        }
+        /// Namespace for "PutCopy" metadata.
+        package enum PutCopy: Sendable {
+            /// Request type for "PutCopy".
+            package typealias Input = Covey_Peer_CopyPart
+            /// Response type for "PutCopy".
+            package typealias Output = Covey_Peer_PutCopyResponse
+            /// Descriptor for "PutCopy".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "PutCopy",
+                type: .clientStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.peer.Peers" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetCAKey.descriptor,
             ListFiles.descriptor,
-            ReadFile.descriptor
+            ReadFile.descriptor,
+            PrepareMachine.descriptor,
+            PutCopy.descriptor
         ]
     }
 }
@@ -941,6 +969,42 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_ReadFileRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_FileChunk>
+
+        /// Handle the "PrepareMachine" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_PrepareMachineRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_PrepareMachineResponse` messages.
+        func prepareMachine(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_PrepareMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PrepareMachineResponse>
+
+        /// Handle the "PutCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_CopyPart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_PutCopyResponse` messages.
+        func putCopy(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PutCopyResponse>
     }
 
     /// Service protocol for the "covey.peer.Peers" service.
@@ -1008,6 +1072,42 @@ extension Covey_Peer_Peers {
             request: GRPCCore.ServerRequest<Covey_Peer_ReadFileRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_FileChunk>
+
+        /// Handle the "PrepareMachine" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_PrepareMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_PrepareMachineResponse` message.
+        func prepareMachine(
+            request: GRPCCore.ServerRequest<Covey_Peer_PrepareMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PrepareMachineResponse>
+
+        /// Handle the "PutCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_CopyPart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_PutCopyResponse` message.
+        func putCopy(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PutCopyResponse>
     }
 
     /// Simple service protocol for the "covey.peer.Peers" service.
@@ -1074,6 +1174,42 @@ extension Covey_Peer_Peers {
             response: GRPCCore.RPCWriter<Covey_Peer_FileChunk>,
             context: GRPCCore.ServerContext
         ) async throws
+
+        /// Handle the "PrepareMachine" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_PrepareMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_PrepareMachineResponse` to respond with.
+        func prepareMachine(
+            request: Covey_Peer_PrepareMachineRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_PrepareMachineResponse
+
+        /// Handle the "PutCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Covey_Peer_CopyPart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_PutCopyResponse` to respond with.
+        func putCopy(
+            request: GRPCCore.RPCAsyncSequence<Covey_Peer_CopyPart, any Swift.Error>,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_PutCopyResponse
     }
 }
 
@@ -1109,6 +1245,28 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_FileChunk>(),
             handler: { request, context in
                 try await self.readFile(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.PrepareMachine.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_PrepareMachineRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_PrepareMachineResponse>(),
+            handler: { request, context in
+                try await self.prepareMachine(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.PutCopy.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_CopyPart>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_PutCopyResponse>(),
+            handler: { request, context in
+                try await self.putCopy(
                     request: request,
                     context: context
                 )
@@ -1151,6 +1309,28 @@ extension Covey_Peer_Peers.ServiceProtocol {
             context: context
         )
         return response
+    }
+
+    package func prepareMachine(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_PrepareMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PrepareMachineResponse> {
+        let response = try await self.prepareMachine(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func putCopy(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PutCopyResponse> {
+        let response = try await self.putCopy(
+            request: request,
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
     }
 }
 
@@ -1197,6 +1377,32 @@ extension Covey_Peer_Peers.SimpleServiceProtocol {
                 )
                 return [:]
             }
+        )
+    }
+
+    package func prepareMachine(
+        request: GRPCCore.ServerRequest<Covey_Peer_PrepareMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PrepareMachineResponse> {
+        return GRPCCore.ServerResponse<Covey_Peer_PrepareMachineResponse>(
+            message: try await self.prepareMachine(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func putCopy(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PutCopyResponse> {
+        return GRPCCore.ServerResponse<Covey_Peer_PutCopyResponse>(
+            message: try await self.putCopy(
+                request: request.messages,
+                context: context
+            ),
+            metadata: [:]
         )
     }
 }
@@ -1281,6 +1487,52 @@ extension Covey_Peer_Peers {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_FileChunk>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_FileChunk>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PrepareMachine" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_PrepareMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_PrepareMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_PrepareMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func prepareMachine<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_PrepareMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_PrepareMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PrepareMachineResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PrepareMachineResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PutCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_Peer_CopyPart` messages.
+        ///   - serializer: A serializer for `Covey_Peer_CopyPart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_PutCopyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func putCopy<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_Peer_CopyPart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CopyPart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PutCopyResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1403,6 +1655,74 @@ extension Covey_Peer_Peers {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "PrepareMachine" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_PrepareMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_Peer_PrepareMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_PrepareMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func prepareMachine<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_PrepareMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_PrepareMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PrepareMachineResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PrepareMachineResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.PrepareMachine.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "PutCopy" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_Peer_CopyPart` messages.
+        ///   - serializer: A serializer for `Covey_Peer_CopyPart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_PutCopyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func putCopy<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_Peer_CopyPart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_CopyPart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PutCopyResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.clientStreaming(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.PutCopy.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1489,6 +1809,64 @@ extension Covey_Peer_Peers.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_ReadFileRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_FileChunk>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PrepareMachine" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_PrepareMachineRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func prepareMachine<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_PrepareMachineRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PrepareMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.prepareMachine(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_PrepareMachineRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_PrepareMachineResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PutCopy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Covey_Peer_CopyPart` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func putCopy<Result>(
+        request: GRPCCore.StreamingClientRequest<Covey_Peer_CopyPart>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.putCopy(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CopyPart>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_PutCopyResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -1589,6 +1967,73 @@ extension Covey_Peer_Peers.ClientProtocol {
             metadata: metadata
         )
         return try await self.readFile(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PrepareMachine" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Fetches a VM's image and kernel, and checks that its memory can be restored. The caller repeats it until it is ready.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func prepareMachine<Result>(
+        _ message: Covey_Peer_PrepareMachineRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PrepareMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_PrepareMachineRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.prepareMachine(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PutCopy" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores a copy of a VM's files, and returns once it is durable. The first part is the header, and the last is the end.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func putCopy<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Covey_Peer_CopyPart>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Covey_Peer_CopyPart>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.putCopy(
             request: request,
             options: options,
             onResponse: handleResponse

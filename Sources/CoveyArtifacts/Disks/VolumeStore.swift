@@ -48,6 +48,15 @@ package struct VolumeStore: VolumeLibrary {
         }
     }
 
+    package func install(_ file: String, as id: VolumeID) async throws {
+        try await remove(id)
+        _ = try await publish(id) { path in
+            try await pool.run { cancellation in
+                if Glibc.link(file, path) != 0 { try FileCopy.copy(file, to: path) { cancellation.isCancelled } }
+            }
+        }
+    }
+
     package func volume(_ id: VolumeID) async throws -> StoredVolume {
         try await pool.run { _ in
             do {

@@ -1,8 +1,6 @@
-internal import CCovey
 internal import CoveyModel
 package import CoveyStorage
 internal import CoveySystem
-internal import Glibc
 
 /// This node's images and kernels, as files for other nodes.
 package struct ArtifactShelf: ArtifactSource {
@@ -13,8 +11,6 @@ package struct ArtifactShelf: ArtifactSource {
         /// The names of its files, each with the digest that its manifest records; nil if it is not here.
         let files: @Sendable () throws -> [String: String?]?
     }
-
-    private static let chunk = 1 << 20
 
     private let images: ImageStore
     private let kernels: KernelStore
@@ -53,32 +49,7 @@ package struct ArtifactShelf: ArtifactSource {
         guard offset >= 0, try await pool.run({ _ in try place.files()?[name] }) != nil else {
             throw CoveyError(.notFound, "it has no such file")
         }
-        var position = offset
-        while let piece = try await pool.run({ [position] _ in
-            try Self.data(of: "\(place.path)/\(name)", from: position)
-        }) {
-            // Zeros need not travel, whether or not they are a hole here.
-            if piece.bytes.withUnsafeBytes(Self.hasData) { try await sink(piece.offset, piece.bytes) }
-            position = piece.offset + Int64(piece.bytes.count)
-        }
-    }
-
-    /// The next bytes that are not in a hole; nil at the end of the file.
-    private static func data(of path: String, from offset: Int64) throws -> (offset: Int64, bytes: [UInt8])? {
-        let file = try openFile(path, [.readOnly, .noFollow])
-        let start = covey_next_data(file.raw, offset)
-        if start < 0, errno == ENXIO { return nil }
-        let end = start < 0 ? start : covey_next_hole(file.raw, start)
-        guard end > start else { throw SystemError("lseek", path) }
-        var bytes = [UInt8](repeating: 0, count: Int(min(end - start, Int64(chunk))))
-        let count = try check("pread", path) { pread(file.raw, &bytes, bytes.count, Int(start)) }
-        bytes.removeLast(bytes.count - count)
-        return count == 0 ? nil : (start, bytes)
-    }
-
-    private static func hasData(_ bytes: UnsafeRawBufferPointer) -> Bool {
-        guard let base = bytes.baseAddress else { return false }
-        return bytes[0] != 0 || memcmp(base, base + 1, bytes.count - 1) != 0
+        try await SparseFile.read("\(place.path)/\(name)", from: offset, on: pool, into: sink)
     }
 }
 

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import FoundationEssentials
 
 extension ForkOutcome {
     /// What it meant for the machine: `web stood still for 312 ms; its memory is shared with 3 copies`.
@@ -27,6 +28,11 @@ extension VirtualMachine {
                 origin.machine == metadata.id
                     ? "restored from: snapshot \(origin.template)\(pending)"
                     : "forked from: \(origin.name) (\(origin.machine))\(pending)")
+        }
+        if let replica = status.replica {
+            let now = Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
+            let age = Duration.seconds(max(now.since(replica.takenAt), .zero).components.seconds)
+            lines.append("its replica is \(age.text) old")
         }
         if let layers = status.diskLayers {
             lines.append("its disk has \(layers) backing layer\(layers == 1 ? "" : "s") from forks and snapshots")

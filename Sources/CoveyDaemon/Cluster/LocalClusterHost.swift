@@ -97,6 +97,15 @@ final class LocalClusterHost: ClusterHost {
         }
     }
 
+    /// Has the daemon restart once a heartbeat has found a new epoch, and then waits to be cancelled.
+    func restart(after heartbeat: () async throws -> Void) async throws {
+        try await heartbeat()
+        // A removal changes the epoch first. If it finishes meanwhile, one restart does for both.
+        try await Task.sleep(for: .seconds(1))
+        try await restart()
+        while true { try await Task.sleep(for: .seconds(3600)) }
+    }
+
     /// Stores the voters' current addresses and etcd endpoints.
     func remember(voters: [String], endpoints: [String]) async throws {
         try await turns.run(0) {
@@ -206,7 +215,7 @@ final class LocalClusterHost: ClusterHost {
     }
 
     private func commit(_ membership: Membership) async throws {
-        guard !isChanging else { return }
+        guard !isChanging || membership.phase == .leaving else { return }
         try await pool.run { [files] in try files.save(membership) }
         next.withLock { $0 = membership }
         try faults.reach("cluster.intended")

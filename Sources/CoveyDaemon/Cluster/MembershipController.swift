@@ -56,10 +56,7 @@ struct MembershipController: Sendable {
         membership.voters = listing.items.filter { $0.status.voter && $0.metadata.id != node }
             .compactMap { $0.status.address?.description }.sorted()
         try await host.remember(voters: membership.voters, endpoints: membership.endpoints)
-        if try await !nodes.holdsEpoch(of: node) {
-            logger.notice("this node's epoch has changed")
-            try await host.restart()
-        } else if membership.isVoter, !own.spec.voter || member?.phase == .removed {
+        if membership.isVoter, !own.spec.voter || member?.phase == .removed {
             // A member that was removed, as by a restore elsewhere, starts again as a new one.
             membership.phase = .demoting
             try await host.change(to: membership)

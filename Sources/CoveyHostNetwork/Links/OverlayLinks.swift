@@ -25,6 +25,15 @@ private struct ForwardingEntry: Hashable {
         return message
     }
 
+    /// Removes what the bridge has learnt about this address on the device's port.
+    var bridgeRemoval: NetlinkMessage {
+        let forMaster: UInt8 = 4
+        let header = [7, 0, 0, 0] + link.native + [0, 0, forMaster, 0]
+        var message = NetlinkMessage(type: Self.delete, flags: .acknowledge, header: header)
+        message.add(Self.linkAddress, mac)
+        return message
+    }
+
     static func read(_ answer: NetlinkAnswer) -> ForwardingEntry? {
         let attributes = answer.attributes(after: 12)
         guard answer.type == new, let link = answer.body.integer(at: 4, as: Int32.self),
@@ -70,7 +79,11 @@ extension HostLinks {
         let request = NetlinkMessage(type: ForwardingEntry.get, flags: .dump, header: [7] + repeatElement(0, count: 11))
         let present = Set(
             try dump(request, "forwarding entries", ForwardingEntry.read).filter { $0.link == link.index })
-        for entry in present.subtracting(wanted) { try perform(entry.message(ForwardingEntry.delete), name) }
+        for entry in present.subtracting(wanted) {
+            try perform(entry.message(ForwardingEntry.delete), name)
+            // The VM may have moved here, and the bridge would drop its frames until it sends one. Often there is no entry.
+            try? perform(entry.bridgeRemoval, name)
+        }
         for entry in wanted.subtracting(present) { try perform(entry.message(ForwardingEntry.new), name) }
     }
 }

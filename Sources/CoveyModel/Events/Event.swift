@@ -88,15 +88,19 @@ package enum EventReason: String, Codable, Sendable, CaseIterable {
     case idle
     /// A host was not admitted to the cluster.
     case joinRefused
+    /// A VM was migrated to another node.
+    case migrated
+    /// A node was declared lost, or a VM was restarted elsewhere because of that.
+    case failover
 
     /// Whether somebody should look.
     package var isWarning: Bool {
         switch self {
         case .crashed, .restarting, .startFailed, .imageFailed, .operationFailed, .egressDenied, .unhealthy,
-            .expiring, .joinRefused:
+            .expiring, .joinRefused, .failover:
             true
         case .created, .scheduled, .started, .ready, .stopped, .deleted, .imageReady, .volumeAttached,
-            .volumeDetached, .conditionChanged, .paused, .resumed, .healthy, .idle:
+            .volumeDetached, .conditionChanged, .paused, .resumed, .healthy, .idle, .migrated:
             false
         }
     }

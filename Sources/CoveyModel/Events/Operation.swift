@@ -37,6 +37,7 @@ package enum OperationKind: String, Codable, Sendable, CaseIterable {
     case forkMachine
     case snapshotMachine
     case deleteSnapshot
+    case migrateMachine
 }
 
 extension OperationKind {

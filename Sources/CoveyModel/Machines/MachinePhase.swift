@@ -88,6 +88,9 @@ package struct Backoff: Hashable, Sendable {
 }
 
 extension RestartPolicy {
+    /// How often in a row an unhealthy VM without a policy is restarted.
+    package static let unhealthyLimit = 10
+
     /// Whether a machine is started again after a run that ended so, `restarts` restarts after the user's last start.
     ///
     /// A stop by the user sticks; a reboot in the guest starts again whatever the policy.
@@ -100,8 +103,8 @@ extension RestartPolicy {
             if exitCode == 0 { return self == .always }
             return afterFailure(restarts)
         case .crashed, .vmmDied, .startFailed: return afterFailure(restarts)
-        // Its check of health says that it is started again, so that a policy can only bound how often.
-        case .unhealthy: return self == .never || afterFailure(restarts)
+        // The health check asks for the restart, so a policy only sets the limit.
+        case .unhealthy: return self == .never ? restarts < Self.unhealthyLimit : afterFailure(restarts)
         // It comes back with its host, whatever the policy.
         case .hostDown: return false
         }

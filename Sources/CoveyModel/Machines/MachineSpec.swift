@@ -96,6 +96,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var runtime: RuntimeOptions?
     /// Where it may run; nil is anywhere, with the lowest priority.
     package var placement: Placement?
+    /// The most recent request to move it.
+    package var migration: MigrationRequest?
 
     /// Creates a spec with the defaults of `covey vm create`.
     package init(

@@ -234,6 +234,12 @@ package struct MachineStatus: Hashable, Codable, Sendable {
     package var lastSnapshot: SnapshotID?
     /// On how many layers of forks and snapshots its disk stands from its next start; nil is none.
     package var diskLayers: Int?
+    /// The copy of its disks that a failover starts from.
+    package var replica: ReplicaStatus?
+    /// How the last migration ended.
+    package var migrated: MigrationOutcome?
+    /// Its latest change of node; nil if it is on its first.
+    package var move: MachineMove?
 
     /// The status of a machine that was just made.
     package init(phase: MachinePhase = .pending) {

@@ -82,6 +82,8 @@ package struct NodeStatus: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var voter = false
     /// The client endpoint of its etcd member.
     package var etcd: String?
+    /// The names of its ``ClusterFeature``s, which may include ones that this version does not know.
+    @EmptyWhenAbsent package var features: [String] = []
     /// The sum of its VMs' reservations. The server adds it; it is not stored.
     package var reserved: Resources?
     /// The number of VMs that are bound to it. The server adds it; it is not stored.

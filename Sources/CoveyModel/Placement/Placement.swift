@@ -23,6 +23,10 @@ package struct Placement: Hashable, Codable, Sendable {
     package var priority: Int?
     /// Whether it may be stopped for a VM of higher priority.
     @FalseWhenAbsent package var preemptible = false
+    /// What happens when its node is cut off; nil is ``PartitionPolicy/keep``.
+    package var onPartition: PartitionPolicy?
+    /// How often its disks are copied to another node; nil is never.
+    package var replicateMilliseconds: Int64?
 
     /// The defaults.
     package init() {}
@@ -61,6 +65,14 @@ package struct Placement: Hashable, Codable, Sendable {
                 .invalid, "--spread \(rule) contradicts --colocate \(other)", remedy: "omit one of them")
         }
     }
+}
+
+/// What happens to a VM whose node is cut off from the cluster.
+package enum PartitionPolicy: String, Codable, Sendable, CaseIterable {
+    /// It keeps running, and is never moved.
+    case keep
+    /// It is killed, and then restarted on another node.
+    case stop
 }
 
 /// How the scheduler chooses among the nodes that fit.

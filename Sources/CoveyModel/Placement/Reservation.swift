@@ -145,3 +145,12 @@ extension MachineStatus {
     /// Why it waits for the scheduler, or is being preempted; nil otherwise.
     package var unscheduled: Condition? { conditions.first { $0.type == Condition.scheduled && $0.state == .no } }
 }
+
+extension [NodeVerdict] {
+    /// The reasons of the first three nodes that have one.
+    package var summary: String {
+        let reasons = compactMap { verdict in verdict.reason.map { "\(verdict.node): \($0)" } }
+        let more = reasons.count > 3 ? ["and \(reasons.count - 3) more nodes"] : []
+        return (reasons.prefix(3) + more).joined(separator: "; ")
+    }
+}

@@ -33,6 +33,10 @@ package struct MachineHost: Sendable {
     package var catalogs: any CatalogReader
     /// Copies images and kernels from other nodes; nil outside a cluster.
     package var fetcher: (any ArtifactFetcher)?
+    /// Sends VMs to other nodes; nil outside a cluster.
+    package var peers: (any MachinePeers)?
+    /// Keeps the fence deadline; nil outside a cluster.
+    package var heartbeat: Heartbeat?
     /// The host's boot, as `/proc/sys/kernel/random/boot_id` names it; empty where nobody knows.
     package var bootID: String
     /// Root disks.

@@ -1,4 +1,5 @@
 package import CoveyModel
+package import CoveyStorage
 package import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
@@ -63,6 +64,7 @@ package final class NodeAgent: Sendable {
 
     package var spool: UploadSpool { services.spool }
     package var visits: MachineVisits { services.visits }
+    package var receiver: any MachineReceiver { services.incoming }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
     private var networks: NetworkController { services.networks }
@@ -94,6 +96,12 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.networks.run() }
             group.addTask { try await self.watchOperations(after: unfinished) }
             group.addTask { try await self.resync() }
+            if services.host.peers != nil {
+                let health = NodeHealthReporter(
+                    node: node, nodes: repositories.nodes, memoryLeft: services.host.memoryLeft)
+                group.addTask { try await health.run() }
+                group.addTask { try await self.services.incoming.run() }
+            }
             var hasSwept = false
             try await node.follow(repositories.machines.watch(node: node.id)) { change in
                 switch change {
@@ -213,7 +221,8 @@ package final class NodeAgent: Sendable {
         guard concerns(operation) else { return }
         switch operation.spec.kind {
         case .createMachine, .cloneMachine, .startMachine, .stopMachine, .killMachine, .restartMachine,
-            .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine:
+            .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine,
+            .migrateMachine:
             guard let id = MachineID(operation.spec.targetID) else { return }
             if worker(id)?.vm.post(operation) == true { return }
             early.keep(operation)
@@ -236,7 +245,8 @@ package final class NodeAgent: Sendable {
     private func isForMachine(_ operation: Operation) -> Bool {
         switch operation.spec.kind {
         case .createMachine, .cloneMachine, .startMachine, .stopMachine, .killMachine, .restartMachine,
-            .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine:
+            .deleteMachine, .pauseMachine, .resumeMachine, .suspendMachine, .forkMachine, .snapshotMachine,
+            .migrateMachine:
             true
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
             .deleteSnapshot:
@@ -247,7 +257,8 @@ package final class NodeAgent: Sendable {
     /// An operation whose machine has no worker: a worker that begins looks for it, or the machine is gone for good.
     private func settleWithoutMachine(_ operation: Operation, _ id: MachineID) async throws {
         do {
-            _ = try await repositories.machines.get(id)
+            // It has moved away with its operations.
+            if try await repositories.machines.get(id).status.node.map({ $0 != node.id }) == true { _ = early.take(id) }
         } catch let error as CoveyError where error.code == .notFound {
             _ = early.take(id)
             do {

@@ -2,6 +2,7 @@ package import CoveyModel
 internal import CoveyStore
 package import CoveySystem
 package import Logging
+internal import Synchronization
 
 /// A node's identity, settings and runtime facilities. It holds no host adapter and no store.
 package final class NodeContext: Sendable {
@@ -15,6 +16,7 @@ package final class NodeContext: Sendable {
     let settings: NodeSettings
     let faults: FaultPoints
     let makeSeed: @Sendable () -> [UInt8]
+    let health = Mutex(NodeHealth())
 
     init(_ host: MachineHost) {
         id = host.node
@@ -28,6 +30,9 @@ package final class NodeContext: Sendable {
         faults = host.faults
         makeSeed = host.makeSeed
     }
+
+    /// Notes that the other nodes have taken this one for silent.
+    package func noteLapse() { health.withLock { $0.noteLapse(at: clock.uptime()) } }
 
     /// Handles changes until it is cancelled. A change that a store outage interrupts is handled again.
     func follow<Subject: Sendable>(

@@ -40,6 +40,8 @@ package struct NodeLayout: Hashable, Sendable {
     package func template(_ id: TemplateID) -> String { "\(templates)/\(id)" }
     /// The disk of a template: what it stands on is what its copies stand on.
     func templateDisk(_ id: TemplateID) -> String { "\(templates)/\(id).root" }
+    /// Copies of the VMs of other nodes, as ``StoredCopy``.
+    var copies: String { "\(machines)/.copies" }
     /// Snapshots of machines.
     var snapshots: String { "\(machines)/.snapshots" }
     /// The memory of a snapshot, as ``KeptMemory``.
@@ -73,7 +75,7 @@ package struct NodeLayout: Hashable, Sendable {
     package var folders: [(path: String, mode: UInt32)] {
         [
             (machines, 0o700), (templates, 0o700), (snapshots, 0o700), (layers, 0o700), (run, 0o700), (runs, 0o700),
-            (memory, 0o711),
+            (memory, 0o711), (copies, 0o700),
         ]
     }
 }

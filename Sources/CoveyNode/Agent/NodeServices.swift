@@ -18,6 +18,7 @@ final class NodeServices: Sendable {
     let builder: ArtifactBuilder
     let artifacts: LocalArtifacts
     let copyGuests: CopyGuests
+    let incoming: IncomingCopies
     let artifactCopies = ArtifactCopies()
     let loans = DiskLoans()
     let volumeGate = VolumeGate()
@@ -42,13 +43,15 @@ final class NodeServices: Sendable {
             node, records: repositories.snapshots, disks: host.disks, layers: layers,
             memories: SnapshotMemories(node, drivers: drivers))
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
-        spool = UploadSpool(node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)
+        spool = UploadSpool(
+            node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)
         builder = ArtifactBuilder(
             node, spool: spool, records: repositories.images, images: host.images, kernels: host.kernels,
             catalogs: host.catalogs, cloner: cloner)
         artifacts = LocalArtifacts(
             node, repositories: repositories, images: host.images, kernels: host.kernels, builder: builder,
             spool: spool, copies: artifactCopies, fetcher: host.fetcher)
+        incoming = IncomingCopies(node, machines: machines, artifacts: artifacts, drivers: drivers)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,

@@ -57,10 +57,15 @@ struct Quarantine: Sendable {
         let (folders, memories, sockets) = try await node.pool.run {
             (try listFolder(layout.machines), try listFolder(layout.memory), try listFolder(layout.runs))
         }
+        let superseded = "data from before a failover or migration"
         for name in folders {
-            guard let id = MachineID(name) else { continue }
-            if !known.contains(name) {
-                found.add(.folder, name, at: layout.folder(id), "a VM directory without a record")
+            guard let id = MachineID(String(name.prefix { $0 != "." })) else { continue }
+            if name != "\(id)" {
+                found.add(.folder, name, at: "\(layout.machines)/\(name)", superseded)
+            } else if !known.contains(name) {
+                let hasMoved = (try? await repositories.machines.get(id)) != nil
+                found.add(
+                    .folder, name, at: layout.folder(id), hasMoved ? superseded : "a VM directory without a record")
             } else if case .unreadable(let reason) = HandleFile.read(layout.handle(id)) {
                 found.add(.handle, name, at: layout.handle(id), "the handle cannot be read: \(reason)")
             }
@@ -72,14 +77,18 @@ struct Quarantine: Sendable {
             found.add(.sockets, name, at: "\(layout.runs)/\(name)", "a socket directory without a run record")
         }
         let volumes = try await repositories.volumes.list()
-        let recorded = Set(volumes.items.map(\.metadata.id))
+        let recorded = Set(volumes.items.filter { $0.status.node ?? node.id == node.id }.map(\.metadata.id))
+        let shelf = parentFolder(library.place(VolumeID(high: 0, low: 0)))
+        for name in try await node.pool.run({ fileExists(shelf) ? try listFolder(shelf) : [] })
+        where name.contains(".aside-") { found.add(.folder, name, at: "\(shelf)/\(name)", superseded) }
         for record in volumes.setAside {
             found.add(.record, "\(record.key)", at: "\(record.key)", "the record cannot be read: \(record.reason)")
         }
         for id in try await library.list() where !recorded.contains(id) {
             // One whose record cannot be read is not lost.
             guard !volumes.setAside.contains(where: { "\($0.key)".contains("\(id)") }) else { continue }
-            found.add(.volume, "\(id)", at: library.place(id), "volume data without a record")
+            let hasMoved = volumes.items.contains { $0.metadata.id == id }
+            found.add(.volume, "\(id)", at: library.place(id), hasMoved ? superseded : "volume data without a record")
         }
         return found.leaks
     }

@@ -96,7 +96,9 @@ final class DiskLayers: Sendable {
                 )
             }
             guard !present.isEmpty else { return }
-            var paths = machines.compactMap { MachineID($0) }.map(layout.disk)
+            // Quarantined directories keep their layers too.
+            var paths = machines.filter { MachineID(String($0.prefix { $0 != "." })) != nil }
+                .map { "\(layout.machines)/\($0)/root" }
             paths += templates.compactMap { TemplateID($0) }.map(layout.templateDisk)
             paths += snapshots.compactMap { TemplateID($0) }.map(layout.snapshotDisk)
             var used: Set<String> = []

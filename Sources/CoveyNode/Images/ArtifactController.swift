@@ -97,7 +97,7 @@ final class ArtifactController: Sendable {
                 return (status.state, status.lastError)
             case .createMachine, .startMachine, .stopMachine, .killMachine, .restartMachine, .deleteMachine,
                 .cloneMachine, .createVolume, .resizeVolume, .deleteVolume, .pauseMachine, .resumeMachine,
-                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot:
+                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine:
                 return (.pending, nil)
             }
         } catch let error as CoveyError where error.code == .notFound {

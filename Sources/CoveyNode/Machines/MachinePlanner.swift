@@ -158,7 +158,11 @@ package struct MachinePlanner: Sendable {
             if end == .hostDown && (!spec.removeWhenStopped || status.suspended != nil) {
                 return spec.onHostShutdown == .stayDown ? .nothing : .start(.boot)
             }
-            if spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts) {
+            // The guard kills an HA VM whose node is cut off, also while it starts.
+            let mayBeFenced =
+                spec.isHighlyAvailable
+                && (end == .vmmDied || end == .startFailed && status.restarts < RestartPolicy.unhealthyLimit)
+            if mayBeFenced || spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts) {
                 let due = (status.endedAt ?? now).advanced(by: backoff.delay(attempt: status.restarts))
                 return due > now ? .wait(until: due) : .start(.policy)
             }

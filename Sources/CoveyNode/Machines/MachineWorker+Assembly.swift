@@ -51,8 +51,9 @@ extension MachineWorker {
             expiry,
             IdleHook(vm, networks: networks, visits: services.visits),
             schedule,
+            EscalationHook(vm: vm, peers: host.peers),
         ]
-        let hooks = Hooks(registered + extraHooks)
+        let hooks = Hooks(Self.clusterHooks(vm, services) + registered + extraHooks)
 
         let cleanup = RunCleanup(vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels)
         let runner = RunSupervisor(
@@ -74,9 +75,27 @@ extension MachineWorker {
             vm: vm, hooks: hooks, runner: runner,
             recovery: Recovery(
                 vm: vm, runner: runner, cleanup: cleanup, saved: saved, operations: operations, boot: boot,
+                arrival: Arrival(vm: vm, copies: services.incoming, disks: host.disks, volumes: host.volumes),
                 early: services.early, drivers: drivers, supervisor: host.supervisor),
             actions: MachineActions(
                 vm: vm, starter: starter, runner: runner, pause: pause, expiry: expiry, suspend: suspend,
                 capture: capture, clone: clone, deletion: deletion))
+    }
+
+    /// The hooks that only the node of a cluster has.
+    private static func clusterHooks(_ vm: MachineContext, _ services: NodeServices) -> [any MachineHook] {
+        let host = services.host
+        let fence: [any MachineHook] = host.heartbeat.map { [FenceHook(vm: vm, heartbeat: $0)] } ?? []
+        guard let peers = host.peers else { return fence }
+        let source = CopySource(
+            vm: vm, peers: peers, images: host.images, disks: host.disks, volumes: host.volumes,
+            progress: services.artifactCopies.progress)
+        let departure = Departure(
+            vm: vm, loans: services.loans, gate: services.volumeGate, channels: services.channels, disks: host.disks,
+            volumes: host.volumes, layers: services.layers)
+        // Replication may hold back the suspend that a migration asks for.
+        return fence + [
+            MigrationJob(vm, source: source, departure: departure), ReplicationJob(vm, peers: peers, source: source),
+        ]
     }
 }

@@ -29,7 +29,7 @@ struct MachineWorker {
             } catch is CancellationError {
                 break
             } catch is MachineRebound {
-                vm.logger.warning("VM is bound to another node; no longer managing it")
+                vm.logger.notice("VM is bound to another node; no longer managing it")
                 vm.slot.update { $0.isGone = true }
                 vm.slot.changes.notify()
             } catch {

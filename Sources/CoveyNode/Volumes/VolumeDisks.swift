@@ -73,7 +73,8 @@ final class VolumeDisks: Sendable {
                 remedy: "attach it to a VM without :ro, then start and stop that VM",
                 resource: ResourceReference("volume", mount.volume))
         }
-        return DiskPlan(path: stored.path, format: .raw, readOnly: mount.readOnly, serial: volume.serial, slot: slot)
+        return DiskPlan(
+            path: stored.path, format: .raw, readOnly: mount.readOnly, serial: volume.metadata.id.serial, slot: slot)
     }
 
     /// The mounts of the scratch disk and the attached volumes.
@@ -90,9 +91,9 @@ final class VolumeDisks: Sendable {
     }
 }
 
-extension Volume {
+extension VolumeID {
     /// The disk's serial number: at most 20 bytes, and the same in every VM.
-    fileprivate var serial: String { "covey-vol-\(metadata.id.tail(10))" }
+    var serial: String { "covey-vol-\(tail(10))" }
 }
 
 extension GuestMount {
@@ -102,6 +103,6 @@ extension GuestMount {
             case .ext4: .ext4
             case .raw: .raw
             }
-        self.init(serial: volume.serial, path: mount.path, content: content, readOnly: mount.readOnly)
+        self.init(serial: volume.metadata.id.serial, path: mount.path, content: content, readOnly: mount.readOnly)
     }
 }

@@ -11,6 +11,7 @@ package enum MethodRules {
         "covey.v1.VirtualMachines/Kill": .tenant(Permission(.vm, .change)),
         "covey.v1.VirtualMachines/Restart": .tenant(Permission(.vm, .change)),
         "covey.v1.VirtualMachines/Pause": .tenant(Permission(.vm, .change)),
+        "covey.v1.VirtualMachines/Migrate": .tenant(Permission(.vm, .change)),
         "covey.v1.VirtualMachines/Suspend": .tenant(Permission(.vm, .change)),
         "covey.v1.VirtualMachines/Resume": .tenant(Permission(.vm, .change)),
         "covey.v1.VirtualMachines/Delete": .tenant(Permission(.vm, .delete)),
@@ -94,6 +95,7 @@ package enum MethodRules {
         "covey.v1.Monitoring/Leaks": .host(Permission(.node, .read)),
         "covey.v1.Monitoring/PurgeLeak": .host(Permission(.node, .delete)),
         "covey.v1.Nodes/Update": .host(Permission(.node, .change)),
+        "covey.v1.Nodes/Drain": .host(Permission(.node, .change)),
         "covey.v1.Nodes/Explain": .tenant(Permission(.vm, .read)),
         "covey.v1.Cluster/Initialize": .host(Permission(.node, .create)),
         "covey.v1.Cluster/Join": .host(Permission(.node, .create)),
@@ -101,6 +103,7 @@ package enum MethodRules {
         "covey.v1.Cluster/RemoveNode": .host(Permission(.node, .delete)),
         "covey.v1.Cluster/Status": .host(Permission(.node, .read)),
         "covey.v1.Cluster/CheckPeers": .host(Permission(.node, .read)),
+        "covey.v1.Cluster/Hold": .host(Permission(.node, .change)),
         "covey.v1.Cluster/RotateCA": .host(Permission(.node, .create)),
         "covey.v1.Cluster/CreateToken": .host(Permission(.node, .create)),
         "covey.v1.Cluster/ListTokens": .host(Permission(.node, .read)),
@@ -113,6 +116,8 @@ package enum MethodRules {
     /// What nodes may call beside those.
     static let peers: [String: MethodRule] = [
         "covey.peer.Peers/GetCAKey": .host(Permission(.node, .use)),
+        "covey.peer.Peers/PrepareMachine": .host(Permission(.node, .use)),
+        "covey.peer.Peers/PutCopy": .host(Permission(.node, .use)),
         "covey.peer.Peers/ListFiles": .host(Permission(.node, .use)),
         "covey.peer.Peers/ReadFile": .host(Permission(.node, .use)),
     ]

@@ -38,6 +38,7 @@ extension Covey_V1_KillVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_RestartVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_PauseVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_SuspendVirtualMachineRequest: MutationMessage {}
+extension Covey_V1_MigrateVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_ResumeVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_DeleteVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: MutationMessage {}

@@ -67,7 +67,17 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         guard node.metadata.id != context.settings.node else {
             throw CoveyError(.conflict, "node \(node.metadata.name) is this host", remedy: "use covey cluster leave")
         }
-        try await remove(node)
+        try await remove(node, isLost: request.force)
+        return .init()
+    }
+
+    func hold(request: Covey_V1_HoldClusterRequest, context call: ServerContext) async throws
+        -> Covey_V1_ChangeClusterResponse
+    {
+        _ = try identity()
+        try await nodes.require(.failover)
+        try await FailoverOverrides(context: context).hold(
+            for: .milliseconds(try request.duration.milliseconds("duration")))
         return .init()
     }
 
@@ -85,6 +95,9 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
                 retryable: false)
         }
         status.warnings = Self.warnings(status) + context.storeConditions().filter { $0.state == .no }.map(\.message)
+        if let end = try await context.repositories.fencing.holdEnd() {
+            status.warnings.append("no VM fails over until \(end); covey cluster hold 0s ends that")
+        }
         if let rotation = try await context.repositories.trust.rotation() {
             let waiting = status.nodes.filter { !rotation.acknowledged.contains($0.metadata.id) }.map(\.metadata.name)
             status.rotatingCA = true
@@ -97,6 +110,7 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         -> Covey_V1_ChangeClusterResponse
     {
         let (identity, all) = (try identity(), try await context.listNodes())
+        try ClusterFeature.caRotation.require(on: all)
         if let absent = all.first(where: { !$0.isReady || $0.status.address == nil }) {
             throw CoveyError(
                 .conflict, "node \(absent.metadata.name) is silent or has not joined, and a rotation needs every node",
@@ -162,7 +176,7 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         return .init()
     }
 
-    private func remove(_ node: Node) async throws {
+    private func remove(_ node: Node, isLost: Bool = false) async throws {
         let (id, name) = (node.metadata.id, node.metadata.name)
         let isSilent = try await !context.silent(among: [id]).isEmpty
         guard try isSilent || host().identity != nil else {
@@ -173,7 +187,8 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
                 .conflict, "node \(name) is the cluster's only voter",
                 remedy: "add nodes until there are three voters, or keep it as a cluster of one")
         }
-        let removal = NodeRemoval(node, from: context.repositories)
+        if isLost { try await FailoverOverrides(context: context).evacuate(node) }
+        let removal = NodeRemoval(node, from: context.repositories, isLost: isLost)
         try await removal.check(isSilent: isSilent)
         try await host().removeMember(of: node)
         try await removal.perform()
@@ -195,6 +210,17 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         var found = status.nodes.filter { !$0.isReady }.map { "node \($0.metadata.name) sends no heartbeats" }
         found += status.nodes.filter { $0.status.address == nil }.map {
             "node \($0.metadata.name) shares the store but has not joined: run covey cluster join there"
+        }
+        for node in status.nodes {
+            guard let trouble = node.status.conditions.first(where: { $0.type == Condition.schedulable }) else {
+                continue
+            }
+            found.append("node \(node.metadata.name) takes no new VMs: \(trouble.message)")
+        }
+        let features = Set(status.nodes.flatMap(\.status.features))
+        for node in status.nodes {
+            let missing = features.subtracting(node.status.features).sorted().joined(separator: ", ")
+            if !missing.isEmpty { found.append("off until node \(node.metadata.name) is upgraded: \(missing)") }
         }
         let voters = status.nodes.filter(\.status.voter)
         if voters.count == 1, let name = voters.first?.metadata.name {

@@ -83,17 +83,18 @@ final class EnrollmentService: Covey_Peer_Enrollment.SimpleServiceProtocol {
         guard let address = node.status.address else { throw CoveyError(.invalid, "the node has no address") }
         let tokens = repositories.joinTokens
         try await tokens.enroll(node, id: request.tokenID, secret: request.tokenSecret, dryRun: true)
+        let members = try await repositories.nodes.list().items
+        try ClusterFeature.admit(node, to: members)
         try await checkReachable(address)
         let signer = try host.signer()
         try signer.check(publicKey: request.publicKey)
-        let endpoints = try await repositories.nodes.list().items.compactMap(\.status.etcd)
         try await tokens.enroll(node, id: request.tokenID, secret: request.tokenSecret)
         let certificate = try await signer.issue(publicKey: request.publicKey, for: node.metadata.id)
         logger.notice("node joined", metadata: ["node": "\(node.metadata.name)", "address": "\(address)"])
         return .with {
             $0.cluster = identity.cluster
             $0.certificate = certificate
-            $0.endpoints = endpoints
+            $0.endpoints = members.compactMap(\.status.etcd)
             if let store = identity.store { $0.store = store }
         }
     }

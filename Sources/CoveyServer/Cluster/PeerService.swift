@@ -2,6 +2,7 @@ internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyStorage
 internal import CoveyStore
+internal import CoveySystem
 internal import FoundationEssentials
 internal import GRPCCore
 internal import SwiftProtobuf
@@ -11,6 +12,7 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
     let nodes: Nodes
     let host: any ClusterHost
     let artifacts: any ArtifactSource
+    let machines: any MachineReceiver
 
     func getCAKey(request: Covey_Peer_GetCAKeyRequest, context: ServerContext) async throws
         -> Covey_Peer_GetCAKeyResponse
@@ -37,6 +39,28 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
             offset, bytes in
             try await response.write(.with { ($0.offset, $0.data) = (offset, Data(bytes)) })
         }
+    }
+
+    func prepareMachine(request: Covey_Peer_PrepareMachineRequest, context: ServerContext) async throws
+        -> Covey_Peer_PrepareMachineResponse
+    {
+        let isReady = try await machines.prepare(
+            for: try MachineID(wire: request.machine, "machine"), restoring: request.hasRun ? [UInt8](request.run) : nil
+        )
+        return .with { $0.ready = isReady }
+    }
+
+    func putCopy(request: RPCAsyncSequence<Covey_Peer_CopyPart, any Error>, context: ServerContext) async throws
+        -> Covey_Peer_PutCopyResponse
+    {
+        let sender = try await caller(context).metadata.id
+        // A sender that has lost power would hold the VM's copy, and with it the failover, until TCP gives up.
+        let reader = RequestReader(request)
+        try await machines.receive(try CopyHeader(try await reader.next()), from: sender) {
+            try await withDeadline(.seconds(30), "waiting for the next part of a copy") { try await reader.next() }
+                .map { try CopyPart($0) }
+        }
+        return .init()
     }
 
     private func caller(_ context: ServerContext) async throws -> Node {

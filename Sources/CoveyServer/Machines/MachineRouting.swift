@@ -20,6 +20,7 @@ struct MachineRouting: Sendable {
         let (nodes, local, placement) = (context.repositories.nodes, context.settings.node, request.placement)
         self.context = context
         isCluster = try await nodes.isCluster()
+        if placement.onPartition == .stop { try await nodes.require(.failover) }
         var named: NodeID?
         if let name = placement.node { named = try await nodes.get(named: name).metadata.id }
         if !request.shares.isEmpty, let name = placement.node, named != local {

@@ -50,6 +50,20 @@ extension VirtualMachineService {
         }
     }
 
+    package func migrate(
+        request: Covey_V1_MigrateVirtualMachineRequest, context call: ServerContext
+    ) async throws -> Covey_V1_MigrateVirtualMachineResponse {
+        let asked = try await Migrations(context: context).request(
+            try await machine(request.tenant, request.name),
+            to: request.hasNode ? try await context.repositories.nodes.get(named: request.node).metadata.id : nil,
+            mode: try MigrationMode.optional(request.mode, "mode") ?? .auto,
+            requestID: context.requestID(request.requestID))
+        var response = Covey_V1_MigrateVirtualMachineResponse()
+        response.mutation = mutation(asked.machine, asked.operation)
+        (response.node, response.mode) = (asked.node, asked.mode.wire)
+        return response
+    }
+
     private func refusal(_ machine: VirtualMachine, _ why: String) -> CoveyError {
         let name = machine.metadata.name
         return CoveyError(

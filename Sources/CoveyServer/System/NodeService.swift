@@ -25,6 +25,14 @@ package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol {
         return Covey_V1_Node(updated)
     }
 
+    package func drain(
+        request: Covey_V1_DrainNodeRequest, response: RPCWriter<Covey_V1_DrainStep>, context call: ServerContext
+    ) async throws {
+        try await Migrations(context: context).drain(try await context.repositories.nodes.get(named: request.name)) {
+            try await response.write(Covey_V1_DrainStep($0))
+        }
+    }
+
     package func explain(
         request: Covey_V1_ExplainPlacementRequest, context call: ServerContext
     ) async throws -> Covey_V1_ExplainPlacementResponse {

@@ -27,6 +27,9 @@ package struct MachineWriter: Sendable {
     /// Runs, fenced by this VM's binding.
     package var runs: Runs { Runs(core) }
 
+    /// Moves, fenced by this VM's binding.
+    package var moves: Moves { Moves(core: core) }
+
     /// The VM's record. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``, ``MachineRebound``.
     package func load() async throws -> VirtualMachine {
         let table = Machines(core).table

@@ -81,6 +81,7 @@ extension Machines {
             let before = loaded.resource
             var wanted = before
             try change(&wanted)
+            if wanted.spec.volumes != before.spec.volumes { try wanted.spec.checkAvailability() }
             wanted.leavePoolWhereTaken()
             loaded.record.spec = wanted.spec
             loaded.record.labels = wanted.metadata.labels

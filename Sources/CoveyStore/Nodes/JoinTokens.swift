@@ -105,5 +105,7 @@ package struct JoinTokens: Sendable {
         try await core.store.list(KeySpace.joinTokens).entries.map { try Record.format.decode($0.value).token }
     }
 
-    private func digest(_ secret: String) -> String { SHA256.hash(data: Array(secret.utf8)).map { "\($0)" }.joined(separator: ".") }
+    private func digest(_ secret: String) -> String {
+        SHA256.hash(data: Array(secret.utf8)).map { "\($0)" }.joined(separator: ".")
+    }
 }

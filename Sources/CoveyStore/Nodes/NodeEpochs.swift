@@ -3,12 +3,19 @@ internal import Synchronization
 
 /// The epochs at which this process registered its nodes.
 final class NodeEpochs: Sendable {
-    private let known = Mutex<[NodeID: [UInt8]]>([:])
+    struct Adopted {
+        let epoch: [UInt8]
+        let incarnation: String
+    }
 
-    func set(_ epoch: [UInt8], for node: NodeID) { known.withLock { $0[node] = epoch } }
+    private let known = Mutex<[NodeID: Adopted]>([:])
+
+    func set(_ adopted: Adopted, for node: NodeID) { known.withLock { $0[node] = adopted } }
+
+    func adopted(_ node: NodeID) -> Adopted? { known.withLock { $0[node] } }
 
     /// Holds until the node's epoch changes or the node is removed; nil if it was not registered here.
-    func compare(_ node: NodeID) -> Compare? { known.withLock { $0[node] }.map { .value(KeySpace.epoch(node), $0) } }
+    func compare(_ node: NodeID) -> Compare? { adopted(node).map { .value(KeySpace.epoch(node), $0.epoch) } }
 }
 
 extension Nodes {
@@ -17,15 +24,9 @@ extension Nodes {
         try await core.settle("raising the epoch of node \(node)") { () async throws -> Void? in
             guard let entry = try await core.store.get(KeySpace.epoch(node)) else { return () }
             var draft = Draft()
-            draft.replace(entry, Array("\((Int64(entry.text) ?? 0) + 1)".utf8))
+            draft.raise(epoch: entry)
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
-    }
-
-    /// Whether the epoch at which this process registered a node is still the node's.
-    package func holdsEpoch(of node: NodeID) async throws -> Bool {
-        guard let compare = core.epochs.compare(node) else { return false }
-        return compare.holds(for: try await core.store.get(compare.key))
     }
 
     /// Raises the epoch of every node of a cluster, so that none acts on what it knew before a restore.
@@ -34,15 +35,21 @@ extension Nodes {
         for node in try await list().items { try await raiseEpoch(of: node.metadata.id) }
     }
 
-    /// Reads a node's epoch, which starts at 1, for this process's writes to compare.
+    /// Reads a node's epoch, which starts at 1, for this process's writes to compare. That ends a failover of its VMs.
     func adoptEpoch(of node: NodeID) async throws {
         let (key, first) = (KeySpace.epoch(node), Array("1".utf8))
         let epoch = try await core.settle("reading the epoch of node \(node)") { () async throws -> [UInt8]? in
-            if let entry = try await core.store.get(key) { return entry.value }
+            let entries = try await core.store.get(all: [key, KeySpace.fenced(node)]).entries
+            if let entry = entries[0], entries[1] == nil { return entry.value }
             var draft = Draft()
-            draft.create(key, first)
-            return try await core.store.transact(draft.transaction).succeeded ? first : nil
+            if let entry = entries[0] { draft.expect(entry) } else { draft.create(key, first) }
+            draft.delete(KeySpace.fenced(node))
+            return try await core.store.transact(draft.transaction).succeeded ? entries[0]?.value ?? first : nil
         }
-        core.epochs.set(epoch, for: node)
+        core.epochs.set(.init(epoch: epoch, incarnation: try await core.store.incarnation()), for: node)
     }
+}
+
+extension Draft {
+    mutating func raise(epoch entry: StoreEntry) { replace(entry, Array("\((Int64(entry.text) ?? 0) + 1)".utf8)) }
 }

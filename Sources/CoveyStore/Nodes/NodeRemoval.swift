@@ -4,11 +4,15 @@ package import CoveyModel
 package struct NodeRemoval: Sendable {
     private let repositories: Repositories
     private let node: Node
+    private let isLost: Bool
     private var id: NodeID { node.metadata.id }
     private var core: RepositoryCore { repositories.nodes.core }
 
     /// Prepares the removal of a node.
-    package init(_ node: Node, from repositories: Repositories) {
+    ///
+    /// - Parameter isLost: Whether its host is gone, so that all it holds counts as deleted unless it is protected.
+    package init(_ node: Node, from repositories: Repositories, isLost: Bool = false) {
+        self.isLost = isLost
         self.node = node
         self.repositories = repositories
     }
@@ -22,7 +26,9 @@ package struct NodeRemoval: Sendable {
         let more = held.count > 5 ? " and \(held.count - 5) more" : ""
         throw CoveyError(
             .conflict, "node \(node.metadata.name) still has \(held.prefix(5).joined(separator: ", "))\(more)",
-            remedy: "delete them first; on a silent node a deletion counts once it has been requested",
+            remedy: isLost
+                ? "remove the protection first: covey vm protect --off NAME"
+                : "move them with covey node drain, or delete them; if the host is off for good, add --force",
             resource: ResourceReference("node", node.metadata.name))
     }
 
@@ -48,7 +54,9 @@ package struct NodeRemoval: Sendable {
             draft.compares.append(.prefixEmpty(KeySpace.bindings(id)))
             try await repositories.trust.revoke(id, &draft)
             let own = try await core.store.list(KeySpace.ofNode(id)).entries.map(\.key).prefix(100)
-            let keys = [KeySpace.node(id), KeySpace.nodeName(node.metadata.name), KeySpace.presence(id)]
+            let keys = [
+                KeySpace.node(id), KeySpace.nodeName(node.metadata.name), KeySpace.presence(id), KeySpace.fenced(id),
+            ]
             for key in keys + own { draft.delete(key) }
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
@@ -65,17 +73,20 @@ package struct NodeRemoval: Sendable {
         let bound = try await machines.list(node: id)
         var items = bound.setAside.map { Item(name: "the unreadable record \($0.key)", isDeleting: false) {} }
         items += bound.items.map { machine in
-            Item(name: "vm \(machine.metadata.name)", isDeleting: machine.spec.deleting) {
+            Item(
+                name: "vm \(machine.metadata.name)",
+                isDeleting: machine.spec.deleting || isLost && !machine.spec.protected
+            ) {
                 try await machines.remove(machine.metadata.id)
             }
         }
         items += try await volumes.list().items.filter { $0.status.node == id }.map { volume in
-            Item(name: "volume \(volume.metadata.name)", isDeleting: volume.spec.deleting) {
+            Item(name: "volume \(volume.metadata.name)", isDeleting: volume.spec.deleting || isLost) {
                 try await volumes.remove(volume.metadata.id)
             }
         }
         items += try await snapshots.list().items.filter { $0.status.node == id }.map { snapshot in
-            Item(name: "snapshot \(snapshot.metadata.name)", isDeleting: snapshot.spec.deleting) {
+            Item(name: "snapshot \(snapshot.metadata.name)", isDeleting: snapshot.spec.deleting || isLost) {
                 try await snapshots.remove(snapshot.metadata.id)
             }
         }

@@ -57,24 +57,30 @@ extension Nodes {
 
     /// Shows that a node's daemon runs, until it is cancelled. A store that does not answer is tried again.
     ///
-    /// - Parameter clock: Measures the times between signs.
+    /// - Parameters:
+    ///   - seconds: How long it counts as present after each sign.
+    ///   - clock: Measures the times between signs.
+    ///   - lapsed: Is called when it finds that it has counted as silent.
     /// - Throws: ``ErrorCode/conflict`` where the node's name has become another's.
-    package func stayPresent(_ node: NodeID, as name: String, clock: StoreClock) async throws {
+    package func stayPresent(
+        _ node: NodeID, as name: String, for seconds: Int = Nodes.presence, clock: StoreClock, lapsed: () -> Void = {}
+    ) async throws {
         var lease: Lease?
         while true {
             do {
                 if let known = lease {
                     try await core.store.keepAlive(known.id)
                 } else {
-                    lease = try await show(node, as: name)
+                    lease = try await show(node, as: name, for: seconds)
                 }
             } catch let error as CoveyError where error.code == .notFound {
                 lease = nil
+                lapsed()
                 continue
             } catch let error as CoveyError where error.code == .unavailable || error.code == .outcomeUnknown {
                 // The next sign is tried in a moment.
             }
-            do { try await clock.sleep(clock.elapsed() + .seconds(Nodes.presence) / 3) } catch {
+            do { try await clock.sleep(clock.elapsed() + .seconds(seconds) / 3) } catch {
                 // It ends in order: nobody has to wait for the lease.
                 if let lease { try? await core.store.revokeLease(lease.id) }
                 throw error
@@ -82,8 +88,8 @@ extension Nodes {
         }
     }
 
-    private func show(_ node: NodeID, as name: String) async throws -> Lease {
-        let lease = try await core.store.grantLease(seconds: Nodes.presence)
+    private func show(_ node: NodeID, as name: String, for seconds: Int) async throws -> Lease {
+        let lease = try await core.store.grantLease(seconds: seconds)
         let shown = try await core.store.transact(
             Transaction(
                 compares: [.value(KeySpace.nodeName(name), Array(node.description.utf8))],

@@ -41,6 +41,11 @@ package struct Nodes: Sendable {
     /// Whether the nodes are a cluster, in which VMs are scheduled across them.
     package func isCluster() async throws -> Bool { try await core.store.get(KeySpace.cluster) != nil }
 
+    /// Errors: ``ErrorCode/unsupported`` in a cluster with a node that lacks the feature.
+    package func require(_ feature: ClusterFeature) async throws {
+        if try await isCluster() { try feature.require(on: try await list().items) }
+    }
+
     /// Makes the nodes a cluster, and raises the store's format so that older daemons refuse it; idempotent.
     package func formCluster(id: String) async throws {
         let format = try StoreFormat.format.encode(
@@ -71,10 +76,11 @@ package struct Nodes: Sendable {
         return try decode(entry)
     }
 
-    /// Waits until a node's record, its presence or the cluster's trust changes after a revision, or until a time.
+    /// Waits until a node's record, its presence, its fencing or the cluster's trust changes after a revision, or until a time.
     package func waitForChange(after revision: Revision, until time: Duration, clock: StoreClock) async throws {
         try await core.store.changed(
-            [KeySpace.nodes, KeySpace.presences, KeySpace.trust], after: revision, until: time, clock: clock)
+            [KeySpace.nodes, KeySpace.presences, KeySpace.trust, KeySpace.fencedNodes], after: revision, until: time,
+            clock: clock)
     }
 
     /// All nodes.

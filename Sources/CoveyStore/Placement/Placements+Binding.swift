@@ -95,7 +95,7 @@ extension Placements {
     }
 
     /// Adds the change of a VM's node to its spec record and to its unfinished operations.
-    private func assign(_ loaded: inout Loaded<VirtualMachine>, to node: NodeID?, _ draft: inout Draft) async throws {
+    func assign(_ loaded: inout Loaded<VirtualMachine>, to node: NodeID?, _ draft: inout Draft) async throws {
         let operations = Operations(core)
         let unfinished = try await operations.indexed(
             KeySpace.operations(loaded.record.node, target: "\(loaded.record.id)"))

@@ -14,7 +14,8 @@ package struct Placements: Sendable {
     /// - Parameter local: The caller's node, which is present even if the store has no heartbeats.
     package func view(from local: NodeID) async throws -> ClusterView {
         let nodes = Nodes(core: core)
-        let (present, held) = (try await nodes.present(), try await reservations.list(KeySpace.reservations))
+        let present = try await nodes.present().subtracting(try await Fencing(core: core).marks().keys)
+        let held = try await reservations.list(KeySpace.reservations)
         return ClusterView(
             members: try await nodes.list().items.sorted { $0.metadata.name < $1.metadata.name }.map { node in
                 let id = node.metadata.id

@@ -52,6 +52,14 @@ enum KeySpace {
     /// All keys that belong to a node.
     static func ofNode(_ node: NodeID) -> StoreKey { "node/\(node)/" }
     static func epoch(_ node: NodeID) -> StoreKey { "node/\(node)/epoch" }
+    static func fenceTerms(_ node: NodeID) -> StoreKey { "node/\(node)/terms" }
+    /// Never exists. Deleting it commits a heartbeat through Raft, and needs no space.
+    static func heartbeat(_ node: NodeID) -> StoreKey { "node/\(node)/heartbeat" }
+    /// Exists from the raise of a lost node's epoch until its daemon adopts the new one.
+    static func fenced(_ node: NodeID) -> StoreKey { "fenced/\(node)" }
+    static let fencedNodes: StoreKey = "fenced/"
+    /// Until when no node is to be fenced.
+    static let hold: StoreKey = "meta/hold"
     static func credentials(_ node: NodeID) -> StoreKey { "node/\(node)/credentials" }
 
     static let reservations: StoreKey = "reservation/"

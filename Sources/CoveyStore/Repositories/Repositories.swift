@@ -32,6 +32,10 @@ package struct Repositories: Sendable {
     package let joinTokens: JoinTokens
     /// The nodes' certificates.
     package let trust: NodeTrust
+    /// Heartbeats, and fenced nodes.
+    package let fencing: Fencing
+    /// Changes of a VM's node.
+    package let moves: Moves
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
@@ -51,6 +55,8 @@ package struct Repositories: Sendable {
         endpoints = Endpoints(core: core)
         joinTokens = JoinTokens(core: core)
         trust = NodeTrust(core: core)
+        fencing = Fencing(core: core)
+        moves = Moves(core: core)
         placements = Placements(core: core)
         store = core.store
     }

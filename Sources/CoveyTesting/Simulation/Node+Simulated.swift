@@ -14,6 +14,7 @@ extension Node {
                 version: CoveyVersion.current,
                 drivers: [DriverFacts(driver: .qemu, available: true, accelerators: [.tcg])]))
         node.spec.overcommit = Overcommit(cpu: 1, memory: 1)
+        node.status.features = ClusterFeature.supported
         return node
     }
 }

@@ -36,8 +36,8 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
 
     package func flatten(_ disk: RootDisk, over image: StoredImage, to path: String, vm: String) async throws {
         try host.check("flatten")
-        guard let below = try await layers(at: disk.path).first else { throw CoveyError.notFound("layer", disk.path) }
-        try writeFileAtomically(path, try readFile("\(below).raw", limit: 1 << 20))
+        let source = try await layers(at: disk.path).first.map { "\($0).raw" } ?? disk.path
+        try writeFileAtomically(path, try readFile(source, limit: 1 << 20))
     }
 
     package func image(_ id: ImageID) async throws -> StoredImage { stored }
@@ -90,6 +90,11 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
         async throws -> RootDisk
     {
         try await create(at: path, over: image, size: size)
+    }
+
+    package func install(_ file: String, at path: String, imageDigest: String) async throws {
+        try host.check("install")
+        try writeFileAtomically(path, try readFile(file, limit: 1 << 20))
     }
 
     package func capacity(at path: String, over image: StoredImage) async throws -> ByteCount? {

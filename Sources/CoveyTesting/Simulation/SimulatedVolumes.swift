@@ -38,6 +38,12 @@ package struct SimulatedVolumes: VolumeLibrary {
         return try await volume(id)
     }
 
+    package func install(_ file: String, as id: VolumeID) async throws {
+        try makeFolder(folder)
+        try removeFile(place(id))
+        try check("link", file) { link(file, place(id)) }
+    }
+
     package func volume(_ id: VolumeID) async throws -> StoredVolume {
         guard fileExists(place(id)) else { throw CoveyError.notFound("volume", id.description) }
         let size = ByteCount(try FileFacts(place(id)).size)

@@ -5,27 +5,10 @@ import Testing
 
 @Suite("Clusters with real software, under load, on an external etcd and without quorum", .tags(.machine), .serialized)
 struct LongClusterTests {
-    private func form(_ cluster: LocalCluster) async throws {
-        let token = try await cluster.a.succeed("cluster", "init", "-q", "--advertise", cluster.a.address).lines
-            .joined()
-        async let second = cluster.b.join(token)
-        for joined in [try await cluster.c.join(token), try await second] {
-            try #require(joined.code == 0, "\(joined)")
-        }
-        try await awaitVoters(cluster.a)
-    }
-
-    private func awaitVoters(_ host: LocalCluster.Host) async throws {
-        try await eventually("three voters are ready", within: .seconds(240)) {
-            guard try await host.run("cluster", "status").code == 0 else { return false }
-            return try await host.status().nodes.count { $0.status.voter && $0.isReady } == 3
-        }
-    }
-
     @Test("six nginx VMs are spread evenly, and curl in one reaches all by name")
     func nginx() async throws {
         try await LocalCluster.with { cluster in
-            try await form(cluster)
+            try await cluster.form()
             let (root, c) = ("\(cluster.directory)/image", cluster.c)
             try await SoftwareScope.build(["\(SoftwareScope.scripts)/base.sh", root, "nginx-light,curl"])
             try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
@@ -51,7 +34,7 @@ struct LongClusterTests {
     @Test("200 concurrent creates through three nodes fill them, and the rest wait")
     func capacity() async throws {
         try await LocalCluster.with { cluster in
-            try await form(cluster)
+            try await cluster.form()
             let hosts = [cluster.a, cluster.b, cluster.c]
             try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
             // VMs that do not start reserve only their disks. Each node gets room for 20 and a half.
@@ -110,7 +93,7 @@ struct LongClusterTests {
     @Test("the CA is replaced under a running VM, and the old certificates stop working")
     func rotation() async throws {
         try await LocalCluster.with { cluster in
-            try await form(cluster)
+            try await cluster.form()
             let (a, b, c) = (cluster.a, cluster.b, cluster.c)
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             try await a.succeed("vm", "create", "--name", "web", "--node", "c", "busybox")
@@ -125,7 +108,7 @@ struct LongClusterTests {
             }
             for port in [7443, 7445] { #expect(try await accepts(port, old)) }
             try await b.succeed("cluster", "rotate-ca")
-            try await awaitVoters(a)
+            try await cluster.awaitVoters(a)
             for port in [7443, 7445] {
                 #expect(try await !accepts(port, old))
                 #expect(try await accepts(port, "\(b.root)/state/cluster"))
@@ -170,7 +153,7 @@ struct LongClusterTests {
     @Test("one survivor restores the cluster, the others vote again, and a node leaves")
     func survivor() async throws {
         try await LocalCluster.with { cluster in
-            try await form(cluster)
+            try await cluster.form()
             let (a, b, c) = (cluster.a, cluster.b, cluster.c)
             try await b.succeed("network", "create", "kept")
             try await eventually("the first voter has stored the others") {
@@ -186,7 +169,7 @@ struct LongClusterTests {
             let restored = try await b.shell("\(cluster.programs.covey) cluster restore --survivor --root \(b.root)")
             try #require(restored.code == 0, "\(restored)")
             for host in [b, a, c] { try await host.start() }
-            try await awaitVoters(b)
+            try await cluster.awaitVoters(b)
             #expect(try await a.succeed("network", "ls", "-q").lines.contains("kept"))
 
             try await c.succeed("cluster", "leave")

@@ -64,7 +64,8 @@ struct FormatTests {
         "registry logout", "system backup", "system restore", "system move", "system uninstall", "system bundle",
         "system log-level", "system shutdown", "apply", "export", "doctor", "workspace open", "workspace diff",
         "workspace pull", "workspace push", "workspace ls", "workspace close", "workspace credentials",
-        "cluster rotate-ca", "cluster init", "cluster join", "cluster leave", "cluster status", "cluster backup", "cluster restore",
+        "vm migrate", "node drain", "cluster hold", "cluster rotate-ca", "cluster init", "cluster join",
+        "cluster leave", "cluster status", "cluster backup", "cluster restore",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
         "node rm",
     ]

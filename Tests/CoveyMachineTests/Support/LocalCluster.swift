@@ -63,6 +63,31 @@ struct LocalCluster: Sendable {
             try await ended()
         }
 
+        func signal(_ signal: Int32) throws { kill(try daemon, signal) }
+
+        /// Kills the daemon, the guard, etcd and every VM, as a power cut would.
+        func powerOff() async throws {
+            let instance = try await runProgram("jq", ["-r", ".instance", "\(root)/state/identity.json"]).lines.joined()
+            try signal(SIGKILL)
+            let own = try HostProcess.all().filter {
+                $0.groups.contains("/covey-\(instance)") || $0.arguments.contains(instance)
+            }
+            for process in own { kill(process.pid, SIGKILL) }
+            try await ended()
+        }
+
+        func machine(_ vm: String) async throws -> VirtualMachine {
+            try JSONDecoder().decode(
+                VirtualMachine.self, from: Data(try await succeed("vm", "inspect", vm, "-o", "json").bytes))
+        }
+
+        /// The host that a VM is bound to.
+        func owner(of vm: String) async throws -> Host {
+            let id = try await machine(vm).status.node
+            let name = try await status().nodes.first { $0.metadata.id == id }?.metadata.name
+            return try #require(cluster.hosts.first { $0.name == name })
+        }
+
         func ended() async throws {
             try await eventually("daemon \(name) has exited", within: .seconds(120)) {
                 try ProcessFacts(pid: daemon)?.isZombie != false
@@ -78,6 +103,23 @@ struct LocalCluster: Sendable {
     var a: Host { Host(cluster: self, name: "a", address: "192.0.2.1") }
     var b: Host { Host(cluster: self, name: "b", address: "192.0.2.2") }
     var c: Host { Host(cluster: self, name: "c", address: "192.0.2.3") }
+
+    var hosts: [Host] { [a, b, c] }
+
+    /// Makes the hosts a cluster of three voters.
+    func form() async throws {
+        let token = try await a.succeed("cluster", "init", "-q", "--advertise", a.address).lines.joined()
+        async let second = b.join(token)
+        for joined in [try await c.join(token), try await second] { try #require(joined.code == 0, "\(joined)") }
+        try await awaitVoters(a)
+    }
+
+    func awaitVoters(_ host: Host) async throws {
+        try await eventually("three voters are ready", within: .seconds(240)) {
+            guard try await host.run("cluster", "status").code == 0 else { return false }
+            return try await host.status().nodes.count { $0.status.voter && $0.isReady } == 3
+        }
+    }
 
     /// Runs a test with three standalone hosts, and checks that the script removes all of them.
     static func with(_ body: (LocalCluster) async throws -> Void) async throws {

@@ -109,7 +109,7 @@ struct PackagedHost: Sendable {
     func machines() async throws -> String {
         let script = """
             covey ps -a; covey events | tail -n 40; uptime; free -m
-            for vm in one boots; do covey vm inspect $vm; covey logs --console $vm | tail -n 30; done 2>&1
+            for vm in $(covey ps -aq); do covey vm inspect $vm; covey logs --console $vm | tail -n 30; done 2>&1
             """
         return try await run(script, limit: .seconds(300)).text
     }
@@ -126,9 +126,10 @@ struct PackagedHost: Sendable {
         try await outer.ready(name, generation: before + 1, within: .seconds(400))
     }
 
-    /// What its log says of our units.
+    /// The end of its console, and what its log says of our units.
     func journal() async throws -> String {
-        try await run("journalctl -b --no-pager -u 'covey*' | tail -n 100").text
+        let console = try await outer.run("logs", "--console", name).lines.suffix(40).joined(separator: "\n")
+        return try await console + "\n" + run("journalctl -b --no-pager -u 'covey*' | tail -n 100").text
     }
 
     /// Ends it.

@@ -50,8 +50,8 @@ extension TestHost {
         var found: [String] = []
         for folder in ["vms", "run/vm", "run/memory", "images/.uploads"] where fileExists("\(root)/\(folder)") {
             for name in try listFolder("\(root)/\(folder)") {
-                // What forks and snapshots share lies in folders that stay.
-                let isKept = [".layers", ".templates", ".snapshots"].contains(name)
+                // These directories stay, and must be empty.
+                let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]
                 found += files.map { "file \(folder)/\($0)" }
             }

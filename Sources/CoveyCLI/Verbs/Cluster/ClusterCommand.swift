@@ -10,7 +10,8 @@ struct ClusterCommand: AsyncParsableCommand {
         discussion: "Example: covey cluster init --advertise 10.0.0.1",
         subcommands: [
             ClusterInitCommand.self, ClusterJoinCommand.self, ClusterLeaveCommand.self, ClusterStatusCommand.self,
-            ClusterTokenCommand.self, ClusterRotateCommand.self, SystemBackupCommand.self, SystemRestoreCommand.self,
+            ClusterTokenCommand.self, ClusterRotateCommand.self, ClusterHoldCommand.self, SystemBackupCommand.self,
+            SystemRestoreCommand.self,
         ])
 }
 
@@ -105,6 +106,31 @@ struct ClusterRotateCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { try await $0.rotateCA() }
         try await MembershipWait(global: global).untilRotated().show(global)
+        return 0
+    }
+}
+
+/// `covey cluster hold`.
+struct ClusterHoldCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "hold", abstract: "Suspend fencing and failover for a planned outage.",
+        discussion: """
+            For this time, HA VMs keep running when their node loses the store, and none fails over. Use it before \
+            work on etcd or on the network between the nodes.
+
+            Example: covey cluster hold 15m
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "How long, up to 24h. 0s ends a hold.")
+    var duration: DurationArgument
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await client.holdCluster(for: duration.duration)
+            return try await client.clusterStatus()
+        }.show(global)
         return 0
     }
 }

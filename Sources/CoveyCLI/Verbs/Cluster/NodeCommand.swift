@@ -9,7 +9,7 @@ struct NodeCommand: AsyncParsableCommand {
         discussion: "Example: covey node ls",
         subcommands: [
             NodeListCommand.self, NodeInspectCommand.self, NodeSetCommand.self, NodeCordonCommand.self,
-            NodeUncordonCommand.self, NodeRemoveCommand.self,
+            NodeUncordonCommand.self, NodeDrainCommand.self, NodeRemoveCommand.self,
         ])
 }
 
@@ -79,11 +79,18 @@ struct NodeRemoveCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
+    @Flag(
+        help: """
+            Confirm that the host is off: its HA VMs fail over at once, and its other VMs, volumes and snapshots are \
+            deleted. If the host is running, a VM may run twice.
+            """)
+    var force = false
+
     @Argument(help: "The node.")
     var node: String
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.removeNode(node) }
+        try await global.connect { try await $0.removeNode(node, force: force) }
         try global.printed.mutated(["name": node], name: node)
         return 0
     }

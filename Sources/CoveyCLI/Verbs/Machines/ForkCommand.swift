@@ -25,6 +25,9 @@ struct ForkCommand: Verb {
     @Option(help: "Name of the copy, or name prefix for several.")
     var name: String?
 
+    @Option(help: "The node for the copies. They are forked next to the VM, and then migrated.")
+    var node: String?
+
     @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
@@ -39,6 +42,7 @@ struct ForkCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
+            let target = try await target(client)
             let asked = try await client.forkMachine(vm, count: count, as: name)
             do {
                 try await client.finishShowing(asked.mutation.operation, quiet: global.quiet, limit: timeout?.duration)
@@ -46,14 +50,33 @@ struct ForkCommand: Verb {
                 try await showRest(of: asked, client)
                 throw error
             }
-            guard let made = try await client.madeFork(asked) else {
+            guard var made = try await client.madeFork(asked) else {
                 throw CoveyError(
                     .conflict, "vm \(vm) was forked again before the result could be read",
                     remedy: "list the copies with covey vm ls")
             }
+            do {
+                for (index, copy) in made.copies.enumerated() where target != nil && copy.status.node != target {
+                    let moving = try await client.migrateMachine("\(copy.metadata.id)", to: node, mode: .suspend)
+                        .mutation
+                    try await client.finishShowing(moving.operation, quiet: global.quiet, limit: timeout?.duration)
+                    made.copies[index] = try await EffectWait(client: client).current(copy)
+                }
+            } catch {
+                try show(made, asked)
+                throw error
+            }
             try show(made, asked)
             return 0
         }
+    }
+
+    /// Resolved first, so that a mistyped name creates no copies.
+    private func target(_ client: CoveyClient) async throws -> NodeID? {
+        guard let node else { return nil }
+        let found = try await client.listNodes().first { $0.metadata.name == node || "\($0.metadata.id)" == node }
+        guard let found else { throw CoveyError.notFound("node", node, remedy: "covey node ls lists them") }
+        return found.metadata.id
     }
 
     /// The copies that run although the fork has failed: they are there, and someone has to know.

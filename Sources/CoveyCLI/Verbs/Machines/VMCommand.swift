@@ -10,7 +10,7 @@ struct VMCommand: AsyncParsableCommand {
                 subcommands: [
                     VMCreateCommand.self, VMStartCommand.self, VMStopCommand.self, VMRestartCommand.self,
                     VMKillCommand.self, VMPauseCommand.self, VMSuspendCommand.self, VMResumeCommand.self,
-                    VMRemoveCommand.self, VMPruneCommand.self,
+                    VMMigrateCommand.self, VMRemoveCommand.self, VMPruneCommand.self,
                 ]),
             CommandGroup(
                 name: "Status",

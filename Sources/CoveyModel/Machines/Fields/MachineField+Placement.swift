@@ -1,7 +1,7 @@
 extension MachineField {
     /// Where the VM may run.
     static let placement: [MachineField] = [
-        node, nodeLabels, tolerations, strategy, spread, colocate, priority, preemptible,
+        node, nodeLabels, tolerations, strategy, spread, colocate, priority, preemptible, onPartition, replicate,
     ]
 
     package static let node = MachineField(
@@ -45,4 +45,16 @@ extension MachineField {
         "preemptible", flag: "preemptible", Codecs.flag, example: "true",
         about: "Allow stopping the VM for one of higher priority; it starts again when there is capacity.",
         read: { $0.spec.placement?.preemptible ?? false }, create: { $0.placement.preemptible = $1 })
+
+    package static let onPartition = MachineField(
+        "onPartition", flag: "on-partition", Codecs.choice(PartitionPolicy.self), example: "stop",
+        about: "If the VM's node is cut off: keep it running (the default), or stop it and restart it on another node.",
+        standard: .text(PartitionPolicy.keep.rawValue),
+        read: { $0.spec.placement?.onPartition ?? .keep }, create: { $0.placement.onPartition = $1 })
+
+    package static let replicate = MachineField(
+        "replicate", flag: "replicate", Codecs.duration.orNone, example: "1m",
+        about: "Copy changes of the disk and volumes to another node this often, for a failover.",
+        standard: .text("none"),
+        read: { $0.spec.replicationInterval }, create: { $0.placement.replicateMilliseconds = $1?.wholeMilliseconds })
 }

@@ -50,6 +50,10 @@ final class OperationsHook: MessageHook, ReconcileHook {
             let request = try await vm.store.load().pendingFork
             try await vm.store.updateSpec { $0.fork = nil }
             if let request, request.isSnapshot { try await snapshots.abandon(request.template) }
+        case .migrateMachine:
+            guard let request = try await vm.store.load().pendingMigration else { return }
+            let outcome = MigrationOutcome(request, error: CoveyError(.cancelled, "the migration was cancelled"))
+            try await vm.store.updateStatus { $0.migrated = outcome }
         case .resumeMachine, .stopMachine, .killMachine, .deleteMachine, .buildImage, .deleteImage, .importKernel,
             .deleteKernel,
             .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot:
@@ -166,6 +170,7 @@ final class OperationsHook: MessageHook, ReconcileHook {
             }
             guard let outcome = status.forked, outcome.template == request.template else { return nil }
             return Verdict(state: outcome.error == nil ? .succeeded : .failed, error: outcome.error)
+        case .migrateMachine: return migrationVerdict(machine)
         case .deleteMachine: return nil
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
             .deleteSnapshot:
@@ -173,6 +178,19 @@ final class OperationsHook: MessageHook, ReconcileHook {
                 state: .failed,
                 error: CoveyError(.internalError, "operation \(operation.spec.kind) does not apply to a VM"))
         }
+    }
+
+    /// A migration is over once the VM runs again, on either node.
+    private func migrationVerdict(_ machine: VirtualMachine) -> Verdict? {
+        guard machine.pendingMigration == nil, let outcome = machine.status.migrated else { return nil }
+        if let error = outcome.error {
+            return error.code == .cancelled ? Verdict(state: .cancelled) : Verdict(state: .failed, error: error)
+        }
+        if machine.status.phase == .failed, machine.status.endedAt.map({ $0 > machine.status.move?.at ?? $0 }) == true {
+            return Verdict(state: .failed, error: machine.status.lastError)
+        }
+        let isBack = run?.isServing == true || run?.isPaused == true || machine.isOver(at: vm.clock.now())
+        return isBack ? Verdict(state: .succeeded) : timeoutVerdict()
     }
 
     /// The verdict of a pause or a resume.
@@ -236,6 +254,12 @@ extension Operation {
             let copies = OperationStage(name: "copies", state: isOver ? .done : .running)
             return template.state == .done ? [template, copies] : [template]
         case .snapshotMachine: return [OperationStage(name: "snapshot", state: isOver ? .done : .running)]
+        case .migrateMachine:
+            let names = ["prepare", "transfer", "start"]
+            let current = machine.pendingMigration == nil ? 2 : machine.status.phase.holdsNothing ? 1 : 0
+            return (0...current).map {
+                OperationStage(name: names[$0], state: isOver || $0 < current ? .done : .running)
+            }
         case .createMachine, .startMachine, .restartMachine, .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
             .resumeMachine, .suspendMachine, .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume,
             .resizeVolume, .deleteVolume, .deleteSnapshot:

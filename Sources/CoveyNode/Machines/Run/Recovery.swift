@@ -17,6 +17,7 @@ struct Recovery {
     let saved: SavedMemory
     let operations: OperationsHook
     let boot: HostBootHook
+    let arrival: Arrival
     let early: EarlyOperations
     let drivers: Drivers
     let supervisor: any ProcessSupervisor
@@ -27,6 +28,7 @@ struct Recovery {
             vm.slot.update { $0.hasTriedRecovery = true }
             vm.slot.changes.notify()
         }
+        try await arrival.complete()
         for operation in early.take(vm.id) { try await operations.track(operation) }
         let bootID = bootIDOfHandle
         // An earlier attempt may have adopted the run and failed afterwards.

@@ -4,6 +4,7 @@ internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
+internal import Synchronization
 
 /// Starts a run: stores the intent, launches the VMM paused, stores its handle, and only then resumes it.
 final class RunStarter {
@@ -90,6 +91,7 @@ final class RunStarter {
             return try await storeFailure(machine, problem)
         }
         retries = 0
+        vm.node.health.withLock { $0.noteStart() }
         try await storeRunning()
         vm.alarms.wake(after: vm.settings.readyLimit)
         return true
@@ -216,6 +218,9 @@ final class RunStarter {
     /// Stores the failure, and deletes a VM that was just created. Returns whether to plan again.
     private func storeFailure(_ machine: VirtualMachine, _ error: CoveyError) async throws -> Bool {
         vm.logger.error("start failed", metadata: ["error": "\(error)"])
+        if [.failure, .deadline, .unavailable, .internalError].contains(error.code) {
+            vm.node.health.withLock { [vm] in $0.noteFailedStart(of: vm.id, at: vm.clock.uptime()) }
+        }
         let failed = try await vm.store.updateStatus { [now = vm.clock.now()] status in
             status.acknowledge(machine)
             try status.move(to: .failed)

@@ -77,6 +77,7 @@ package struct MachineValidation: Sendable {
         if let scratch = spec.scratch { mountPoints.append(scratch.path) }
         try check(runtime: spec.runtime, taken: mountPoints)
         try spec.placement?.check()
+        try spec.checkAvailability()
         try check(labels: spec.placement?.nodeLabels ?? [:])
         try spec.health?.probe.check()
         if let idle = spec.idleStop { try MachineLife.check(idle, "--idle-stop") }

@@ -43,6 +43,9 @@ struct MachineOptions: ParsableArguments, Sendable {
         try lifecycle.apply(to: &request)
         request.placement = placement.placement
         try request.setHealth(health.change())
+        if placement.restartsFromImage {
+            Standard.error("covey: after a failover the VM starts from its image; --replicate 1m keeps its disk\n")
+        }
         return request
     }
 

@@ -11,6 +11,17 @@ struct PlacementOptions: ParsableArguments, Sendable {
     @Option(.colocate) var colocate: [GroupRule] = []
     @Option(.priority) var priority: Int?
     @Flag(.preemptible) var preemptible = false
+    @Option(.onPartition) var onPartition: PartitionPolicy?
+    @Flag(name: .customLong("ha"), help: "Restart the VM on another node if its node is lost: --on-partition stop.")
+    var isHighlyAvailable = false
+    @Option(.replicate) var replicate: TimeOrNone?
+
+    /// Whether a failover would lose the VM's disk.
+    var restartsFromImage: Bool { placement.onPartition == .stop && placement.replicateMilliseconds == nil }
+
+    func validate() throws {
+        if isHighlyAvailable, onPartition == .keep { throw ValidationError("--ha contradicts --on-partition keep") }
+    }
 
     var placement: Placement {
         var placement = Placement()
@@ -22,6 +33,8 @@ struct PlacementOptions: ParsableArguments, Sendable {
         placement.colocate = colocate
         placement.priority = priority
         placement.preemptible = preemptible
+        placement.onPartition = isHighlyAvailable ? .stop : onPartition
+        placement.replicateMilliseconds = replicate?.duration?.wholeMilliseconds
         return placement
     }
 }

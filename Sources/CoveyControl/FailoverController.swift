@@ -1,0 +1,125 @@
+package import CoveyModel
+internal import CoveyScheduler
+package import CoveyStore
+package import Logging
+
+/// Fences silent nodes, and restarts their HA VMs elsewhere.
+///
+/// A VM that no node can take stays bound to its own, and continues with its full disk if that returns.
+package struct FailoverController: Sendable {
+    private static let retry = Duration.seconds(2)
+
+    private let repositories: Repositories
+    private let node: NodeID
+    private let now: @Sendable () -> Timestamp
+    private let clock: StoreClock
+    private let logger: Logger
+    private var planner = FailoverPlanner()
+    private var isBraking = false
+
+    /// - Parameter node: The node that it runs on.
+    package init(
+        _ repositories: Repositories, node: NodeID, now: @escaping @Sendable () -> Timestamp,
+        clock: StoreClock = StoreClock(), logger: Logger
+    ) {
+        self.repositories = repositories
+        self.node = node
+        self.now = now
+        self.clock = clock
+        self.logger = logger
+    }
+
+    /// Runs until it is cancelled. Errors: the store's.
+    package mutating func run() async throws {
+        while true {
+            let (revision, wake) = try await pass()
+            try await repositories.nodes.waitForChange(after: revision, until: wake, clock: clock)
+        }
+    }
+
+    /// Acts once. Returns the revision that it started from, and when it wants to act again.
+    @discardableResult
+    package mutating func pass() async throws -> (revision: Revision, wake: Duration) {
+        let listing = try await repositories.nodes.list()
+        let members = listing.items.filter { $0.status.address != nil }
+        let (present, marks) = (try await repositories.nodes.present(), try await repositories.fencing.marks())
+        let silent = members.map(\.metadata.id).filter { !present.contains($0) && $0 != node }
+        var (suspects, stranded): ([FailoverPlanner.Suspect], [NodeID: [VirtualMachine]]) = ([], [:])
+        for id in Set(silent).union(marks.keys).sorted() {
+            let machines = try await repositories.moves.stranded(on: id, isConfirmed: marks[id]?.isConfirmed == true)
+            guard !machines.isEmpty, let (terms, revision) = try await repositories.fencing.terms(of: id) else {
+                continue
+            }
+            stranded[id] = machines
+            suspects.append(
+                .init(id, terms: (terms, revision.number), mark: marks[id].map { ($0.revision.number, $0.isConfirmed) })
+            )
+        }
+        let plan = planner.plan(suspects, silent: silent.count, of: members.count, at: clock.elapsed())
+        if plan.isBraking, !isBraking { try await reportBrake(silent.count, of: members) }
+        isBraking = plan.isBraking
+        if let suspect = suspects.first(where: { $0.node == plan.fence }),
+            let lost = members.first(where: { $0.metadata.id == suspect.node })
+        {
+            _ = try await repositories.fencing.fence(lost, terms: Revision(suspect.terms.revision))
+        }
+        for id in plan.evacuate {
+            guard let mark = marks[id] else { continue }
+            let byPriority = (stranded[id] ?? []).sorted {
+                $0.spec.placement?.priority ?? 0 > $1.spec.placement?.priority ?? 0
+            }
+            for machine in byPriority { try await failOver(machine, after: mark) }
+        }
+        // A VM of a silent node may be started at any time, which no watch here reports.
+        let latest = clock.elapsed() + (!suspects.isEmpty ? Self.retry : .seconds(silent.isEmpty ? 300 : 10))
+        return (listing.revision, min(plan.wake ?? latest, latest))
+    }
+
+    private func failOver(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
+        do {
+            let replica = try replica(of: machine)
+            let (demand, view) = try await repositories.moves.demand(
+                of: machine, for: replica, in: try await repositories.placements.view(from: node))
+            var scheduler = Scheduler(view)
+            switch scheduler.schedule(demand) {
+            case .place(let target): _ = try await repositories.moves.failOver(machine, to: target, after: mark)
+            case .preempt(let target, let victims):
+                for victim in victims { _ = try await repositories.placements.evict(victim, on: target) }
+            case .wait: throw CoveyError(.exhausted, "no node can run it (\(scheduler.explain(demand).summary))")
+            }
+        } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
+            try await block(machine, error)
+        }
+    }
+
+    /// The node that must get a VM because it has its data; nil if the VM starts from its image.
+    private func replica(of machine: VirtualMachine) throws -> NodeID? {
+        guard machine.spec.replicationInterval != nil else { return nil }
+        guard let replica = machine.status.replica, Set(machine.spec.volumeIDs).isSubset(of: replica.volumes) else {
+            throw CoveyError(.conflict, "it has no complete replica yet")
+        }
+        return replica.node
+    }
+
+    private func block(_ machine: VirtualMachine, _ error: CoveyError) async throws {
+        let condition = Condition(
+            type: Condition.failoverBlocked, state: .yes, reason: error.code.rawValue,
+            message: "it waits for its lost node: \(error.message)", since: now())
+        guard !machine.status.conditions.contains(where: { $0.message == condition.message }) else { return }
+        logger.warning("cannot fail a VM over", metadata: ["vm": "\(machine.metadata.id)", "error": "\(error)"])
+        _ = try await ifFound {
+            try await repositories.machines.updateStatus(machine.metadata.id) { status in
+                if status.node == machine.status.node { status.conditions.set(condition) }
+            }
+        }
+    }
+
+    private func reportBrake(_ silent: Int, of members: [Node]) async throws {
+        let message =
+            "\(silent) of \(members.count) nodes are silent, so none is fenced for \(FailoverPlanner.brake.text); "
+            + "covey node rm --force confirms that a host is off"
+        try await repositories.events.tell(
+            Happening(.failover, message, detail: "brake"),
+            about: ResourceReference("node", try await repositories.nodes.name(of: node)), "\(node)", .standard)
+    }
+}

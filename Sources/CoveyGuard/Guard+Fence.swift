@@ -1,0 +1,47 @@
+internal import CoveyGuardProtocol
+internal import CoveySystem
+internal import CoveyValues
+internal import Glibc
+
+extension Guard {
+    /// The loop's timers stand still while the host is suspended, so none waits for the deadline itself.
+    private static let fenceInterval = Duration.milliseconds(200)
+
+    func changeFence(_ change: FenceChange) throws -> GuardResponse {
+        let before = fence
+        let isAccepted = fence.apply(change) { live[$0] != nil }
+        // A guard that must kill cannot wait for swap.
+        if before.covered.isEmpty, !fence.covered.isEmpty { _ = mlockall(MCL_CURRENT) }
+        enforceFence()
+        if fence != before, !fence.covered.isEmpty || !before.covered.isEmpty {
+            if case .cover = change {
+                do { try save() } catch {
+                    fence = before
+                    throw error
+                }
+            } else {
+                // An older deadline in the file is an earlier one, unless it was shortened.
+                if case .shorten = change { try save() } else { saveOrNote() }
+            }
+        }
+        guard isAccepted else { throw CoveyError(.unavailable, "the VMs of the node's last epoch are being killed") }
+        return .done
+    }
+
+    /// Kills what must not run, and keeps checking while anything is covered.
+    func enforceFence() {
+        if let fenceTimer { loop.cancel(fenceTimer) }
+        fenceTimer = nil
+        guard !fence.covered.isEmpty else { return }
+        let now = bootTime()
+        for name in fence.covered where fence.forbids(name, at: now) {
+            guard let process = live[name] else { continue }
+            note("fencing process \(name): this node has lost contact with its cluster")
+            do {
+                try process.descriptor.send(SIGKILL)
+                try groups.kill(name)
+            } catch { note("\(error)") }
+        }
+        fenceTimer = loop.after(Self.fenceInterval) { [unowned self] in enforceFence() }
+    }
+}

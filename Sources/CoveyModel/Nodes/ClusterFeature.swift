@@ -1,0 +1,29 @@
+/// A feature that stays off until every node of a cluster has it. Nodes report these names.
+package enum ClusterFeature: String, CaseIterable, Sendable {
+    case caRotation = "ca-rotation"
+    case failover
+    case migration
+
+    /// What this version reports.
+    package static let supported = allCases.map(\.rawValue)
+
+    /// Silent nodes count, since they may return. Errors: ``ErrorCode/unsupported``.
+    package func require(on nodes: [Node]) throws(CoveyError) {
+        let behind = nodes.filter { !$0.status.features.contains(rawValue) }.map(\.metadata.name).sorted()
+        guard !behind.isEmpty else { return }
+        throw CoveyError(
+            .unsupported, "\(rawValue) is off until every node has it; not upgraded: \(behind.joined(separator: ", "))",
+            remedy: "upgrade Covey there, or remove the node with covey node rm")
+    }
+
+    /// Refuses a node that lacks a feature that may be in use. Errors: ``ErrorCode/unsupported``.
+    package static func admit(_ node: Node, to members: [Node]) throws(CoveyError) {
+        let missing = (members.first?.status.features ?? []).filter { feature in
+            !node.status.features.contains(feature) && members.allSatisfy { $0.status.features.contains(feature) }
+        }
+        guard !missing.isEmpty else { return }
+        throw CoveyError(
+            .unsupported, "this host's version lacks features of the cluster: \(missing.joined(separator: ", "))",
+            remedy: "upgrade Covey here first")
+    }
+}

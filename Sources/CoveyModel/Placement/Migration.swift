@@ -1,0 +1,105 @@
+/// How a running VM is moved to another node.
+package enum MigrationMode: String, Codable, Sendable, CaseIterable {
+    /// The least disruptive mode that the VM supports.
+    case auto
+    /// Its memory is saved, transferred and restored.
+    case suspend
+    /// It is shut down, and boots on the other node.
+    case cold
+}
+
+/// A request to move a VM.
+package struct MigrationRequest: Hashable, Codable, Sendable {
+    /// Identifies the request, and the copy of the VM's files.
+    package var id: String
+    /// The VM. Copies inherit a spec, and must not act on its request.
+    package var machine: MachineID
+    /// The node that gets it.
+    package var target: NodeID
+    /// Whether a running VM keeps its memory.
+    package var keepsMemory: Bool
+
+    /// Creates a request with a random id.
+    package init(_ machine: MachineID, to target: NodeID, keepsMemory: Bool) {
+        id = String(UInt64.random(in: .min ... .max), radix: 16)
+        self.machine = machine
+        self.target = target
+        self.keepsMemory = keepsMemory
+    }
+}
+
+/// How a ``MigrationRequest`` ended.
+package struct MigrationOutcome: Hashable, Codable, Sendable {
+    /// The request's id.
+    package var id: String
+    /// Why the VM stayed; nil if it moved.
+    package var error: CoveyError?
+
+    /// Creates an outcome.
+    package init(_ request: MigrationRequest, error: CoveyError? = nil) {
+        id = request.id
+        self.error = error
+    }
+}
+
+/// A VM's latest change of node. Files of the VM that a node has from before it are superseded.
+package struct MachineMove: Hashable, Codable, Sendable {
+    /// Counts the VM's moves from 1.
+    package var number: Int64
+    /// When it happened.
+    package var at: Timestamp
+    /// Whether the new node has a copy of its disks. Otherwise it starts from its image.
+    package var hasCopy: Bool
+    /// The volumes that moved with it.
+    package var volumes: [VolumeID]
+
+    /// Creates a move.
+    package init(number: Int64, at: Timestamp, hasCopy: Bool, volumes: [VolumeID]) {
+        self.number = number
+        self.at = at
+        self.hasCopy = hasCopy
+        self.volumes = volumes
+    }
+}
+
+/// What a drain reports about one VM.
+package struct DrainStep: Hashable, Codable, Sendable {
+    /// The VM's name.
+    package var vm: String
+    /// Its tenant.
+    package var tenant: String
+    /// The node that it moves to; nil if it cannot move.
+    package var node: String?
+    /// Whether it has arrived there.
+    package var moved = false
+    /// Why it stays.
+    package var error: CoveyError?
+
+    /// A step for a VM that has no target yet.
+    package init(vm: String, tenant: String) { (self.vm, self.tenant) = (vm, tenant) }
+}
+
+extension VirtualMachine {
+    /// The migration that has been requested and has not ended.
+    package var pendingMigration: MigrationRequest? {
+        spec.migration.flatMap { $0.machine == metadata.id && $0.id != status.migrated?.id ? $0 : nil }
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if its own state keeps it on its node.
+    package func checkMovable() throws(CoveyError) {
+        func refusal(_ reason: String, _ remedy: String? = "try again when that has finished") -> CoveyError {
+            CoveyError(
+                .conflict, "vm \(metadata.name) cannot move: \(reason)", remedy: remedy,
+                resource: ResourceReference("vm", metadata.name))
+        }
+        if spec.deleting { throw refusal("it is being deleted", nil) }
+        if !spec.shares.isEmpty { throw refusal("it shares a directory of its host", "create it on the other node") }
+        if spec.pool != nil { throw refusal("it waits in a pool", "create the pool on the other node") }
+        if spec.hold != nil { throw refusal("its host is shutting down", "start the VM first") }
+        if pendingFork != nil || status.forking != nil || status.suspended?.template != nil {
+            throw refusal("a fork or snapshot of it is being taken")
+        }
+        if beginsAsCopy || spec.source != nil && status.copiedFrom == nil { throw refusal("it is being copied") }
+        if spec.volumes.contains(where: \.leaving) { throw refusal("a volume is being detached") }
+    }
+}

@@ -1,0 +1,44 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import Glibc
+internal import Logging
+internal import Synchronization
+
+/// Keeps the node's `Schedulable` condition in line with its ``NodeHealth``.
+struct NodeHealthReporter: Sendable {
+    let node: NodeContext
+    let nodes: Nodes
+    let memoryLeft: @Sendable () throws -> ByteCount?
+
+    /// Runs until it is cancelled.
+    func run() async throws {
+        var stored: String?
+        while true {
+            do { stored = try await report(unless: stored) } catch {
+                try Task.checkCancellation()
+                node.logger.debug("cannot report the node's health", metadata: ["error": "\(error)"])
+            }
+            try await node.clock.sleep(.seconds(2))
+        }
+    }
+
+    /// Returns the reason that is stored.
+    private func report(unless stored: String?) async throws -> String? {
+        let (disk, memory) = try await node.pool.run {
+            var facts = statvfs()
+            try check("statvfs", node.layout.machines) { statvfs(node.layout.machines, &facts) }
+            return (ByteCount(Int64(facts.f_bavail) * Int64(facts.f_frsize)), try memoryLeft())
+        }
+        let trouble = node.health.withLock { $0.trouble(disk: disk, memory: memory, at: node.clock.uptime()) }
+        guard trouble?.reason != stored else { return stored }
+        try await nodes.updateStatus(node.id) { [now = node.clock.now()] status in
+            guard let trouble else { return status.conditions.clear(Condition.schedulable) }
+            status.conditions.set(
+                Condition(
+                    type: Condition.schedulable, state: .no, reason: trouble.reason, message: trouble.message,
+                    since: now))
+        }
+        return trouble?.reason
+    }
+}

@@ -1,0 +1,143 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveySystem
+internal import CoveyVMM
+internal import Synchronization
+
+/// Sends one VM's files to another node.
+struct CopySource: Sendable {
+    /// What describes the root disk's format or a run on this host, and does not travel.
+    private static let localFiles = [
+        "root", "handle.json", "run.json", "copy-guest.json", "tools.ext4", "outgoing", "move",
+    ]
+
+    let vm: MachineContext
+    let peers: any MachinePeers
+    let images: any ImageLibrary
+    let disks: any MachineDiskStore
+    let volumes: any VolumeLibrary
+    let progress: ProgressBoard
+
+    /// Waits until a node has the VM's image and kernel. Errors: why it cannot run the VM or restore its memory.
+    func prepare(_ node: NodeID, restoring run: [UInt8]?) async throws {
+        try await withDeadline(.seconds(3600), "copying the image and kernel") {
+            while try await !peers.prepare(node, for: vm.id, restoring: run) {
+                try await vm.clock.sleep(.milliseconds(250))
+            }
+        }
+    }
+
+    /// Sends all that a VM without a run has. Nothing else may use its disks meanwhile.
+    func sendAll(of machine: VirtualMachine, for request: MigrationRequest) async throws {
+        defer { progress.clear("\(vm.id)") }
+        let folder = vm.layout.folder(vm.id)
+        let names = try await vm.pool.run { fileExists(folder) ? try listFiles(in: folder) : [] }
+        try await withScratch { scratch in
+            var files = names.filter { name in !Self.localFiles.contains { name.hasPrefix($0) } }
+                .map { (name: CopyName.files + $0, path: "\(folder)/\($0)") }
+            var digest = ""
+            if names.contains(where: { $0.hasPrefix("root") }) {
+                let (image, path) = (try await image(of: machine), vm.layout.disk(vm.id))
+                let disk = try await disks.create(at: path, over: image, size: nil)
+                let isRaw = disk.format == .raw && !disk.isDevice
+                if !isRaw {
+                    try await images.flatten(disk, over: image, to: "\(scratch)/root", vm: machine.metadata.name)
+                }
+                try await disks.release(at: path)
+                files.append((CopyName.root, isRaw ? disk.path : "\(scratch)/root"))
+                digest = image.digest
+            }
+            for id in machine.spec.volumeIDs { files.append((CopyName.volume(id), try await volumes.volume(id).path)) }
+            let total = try await vm.pool.run { [files] in try files.reduce(0) { try $0 + FileFacts($1.path).allocated }
+            }
+            let header = CopyHeader(machine: vm.id, id: request.id, base: nil, imageDigest: digest)
+            try await peers.send(header, to: request.target) { [files] sink in
+                var done: Int64 = 0
+                for file in files {
+                    try await send(file.path, as: file.name, to: sink) { count in
+                        done += count
+                        progress.report(
+                            "\(vm.id)",
+                            OperationStage(
+                                name: "transfer", state: .running, done: min(done, total), total: total, unit: "bytes"))
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends a running VM's disks as they were at one instant, or their changes since `base`. Returns the amount of data.
+    ///
+    /// - Parameter captured: Is called when the VMM is no longer needed.
+    func replicate(
+        _ machine: VirtualMachine, _ attached: [VolumeID], from vmm: any BackupVMM, as id: String, since base: String?,
+        to node: NodeID, captured: () -> Void
+    ) async throws -> ByteCount {
+        let (image, folder) = (try await image(of: machine), vm.layout.folder(vm.id))
+        var sources = [image.path]
+        for id in attached { sources.append(try await volumes.volume(id).path) }
+        return try await withScratch { scratch in
+            // A write of the guest fails if the old content of its block cannot be saved first.
+            try await vm.pool.run { [sources] in
+                let own = try listFolder(folder).filter { $0.hasPrefix("root") }.map { "\(folder)/\($0)" }
+                try requireRoom(forCopyOf: base == nil ? sources + own : [], in: scratch, "replicating a VM")
+            }
+            let captures = try await vmm.capture(
+                [DiskPlan.rootSerial] + attached.map(\.serial), in: scratch, isIncremental: base != nil)
+            captured()
+            let total = ByteCounter()
+            let header = CopyHeader(machine: vm.id, id: id, base: base, imageDigest: image.digest)
+            try await peers.send(header, to: node) { sink in
+                for (name, capture) in zip([CopyName.root] + attached.map(CopyName.volume), captures) {
+                    try await sink(.file(name: name, size: capture.size))
+                    try await capture.read(on: vm.pool) { offset, count, bytes in
+                        if let bytes {
+                            total.bytes.add(count, ordering: .relaxed)
+                            try await sink(.data(offset: offset, bytes))
+                        } else if base != nil {
+                            try await sink(.zeros(offset: offset, count: count))
+                        }
+                    }
+                }
+                guard base == nil else { return }
+                let key = vm.layout.hostKey(vm.id)
+                try await send(key, as: CopyName.files + key.dropFirst(folder.count + 1), to: sink) { _ in }
+            }
+            return ByteCount(total.bytes.load(ordering: .relaxed))
+        }
+    }
+
+    private func send(_ path: String, as name: String, to sink: CopySink, sent: (Int64) -> Void) async throws {
+        try await sink(.file(name: name, size: try await vm.pool.run { try FileFacts(path).size }))
+        try await SparseFile.read(path, on: vm.pool) { offset, bytes in
+            try await sink(.data(offset: offset, bytes))
+            sent(Int64(bytes.count))
+        }
+    }
+
+    private func image(of machine: VirtualMachine) async throws -> StoredImage {
+        guard let id = machine.spec.imageID else { throw CoveyError(.internalError, "the VM has no image id") }
+        return try await images.image(id)
+    }
+
+    /// Gives `body` an empty directory of its own, and removes those of earlier attempts.
+    private func withScratch<T>(_ body: (String) async throws -> T) async throws -> T {
+        let parent = "\(vm.layout.folder(vm.id))/outgoing"
+        let scratch = "\(parent)/\(UInt64.random(in: .min ... .max))"
+        try await vm.pool.run {
+            try removeTree(parent)
+            try makeFolder(scratch)
+        }
+        // In a task of its own, since the caller's may have been cancelled.
+        func remove() async throws { try await Task { try await vm.pool.run { try removeTree(scratch) } }.value }
+        let result: T
+        do { result = try await body(scratch) } catch {
+            try await remove()
+            throw error
+        }
+        try await remove()
+        return result
+    }
+}
+
+private final class ByteCounter: Sendable { let bytes = Atomic<Int64>(0) }

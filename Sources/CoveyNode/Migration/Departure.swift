@@ -1,0 +1,49 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveyStore
+internal import CoveySystem
+internal import Logging
+
+/// Hands a VM without a run over to another node, and then removes its files here.
+///
+/// If the daemon dies in between, they remain as leaks.
+struct Departure: Sendable {
+    let vm: MachineContext
+    let loans: DiskLoans
+    let gate: VolumeGate
+    let channels: ExecChannels
+    let disks: any MachineDiskStore
+    let volumes: any VolumeLibrary
+    let layers: DiskLayers
+
+    /// - Parameter send: Copies its files to the target. Nothing writes to them from then until the VM has left.
+    func move(_ machine: VirtualMachine, for request: MigrationRequest, send: () async throws -> Void) async throws {
+        try await loans.lend(vm.id) {
+            let attached = try await vm.store.moves.volumes(of: machine)
+            for volume in attached { gate.enter(volume.metadata.id) }
+            defer { for volume in attached { gate.leave(volume.metadata.id) } }
+            if let busy = attached.first(where: { gate.isBusy($0.metadata.id, readOnly: true) }) {
+                throw CoveyError(.conflict, "volume \(busy.metadata.name) is in use by covey cp", remedy: "try again")
+            }
+            try await send()
+            try vm.faults.reach("migrate.sent")
+            try Task.checkCancellation()
+            // The rebinding ends the worker, which cancels this task.
+            try await Task {
+                try await vm.store.moves.migrate(machine, volumes: attached, for: request)
+                try vm.faults.reach("migrate.rebound")
+                do { try await removeFiles(of: machine) } catch {
+                    vm.logger.error("cannot remove the files of a migrated VM", metadata: ["error": "\(error)"])
+                }
+            }.value
+        }
+    }
+
+    private func removeFiles(of machine: VirtualMachine) async throws {
+        try await channels.forget(vm.id)
+        for id in machine.spec.volumeIDs { try await volumes.remove(id) }
+        try await disks.remove(at: vm.layout.disk(vm.id))
+        try await vm.pool.run { try removeTree(vm.layout.folder(vm.id)) }
+        try await layers.collect()
+    }
+}

@@ -1,0 +1,87 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveySystem
+internal import FoundationEssentials
+internal import Glibc
+
+/// A node's copy of the files of another node's VM. All of its methods block.
+///
+/// A transfer is written to `ID.new`, becomes durable as `ID.next`, and is then applied to `ID`, which can be repeated.
+struct StoredCopy: Sendable {
+    struct Manifest: Codable, Sendable {
+        struct File: Codable, Sendable {
+            let name: String
+            let size: Int64
+            /// What an incremental transfer replaces.
+            var changed: [Range<Int64>] = []
+        }
+
+        let header: CopyHeader
+        var files: [File] = []
+    }
+
+    /// The complete copy.
+    let path: String
+    var staging: String { "\(path).new" }
+    private var next: String { "\(path).next" }
+
+    /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none.
+    func settle() throws -> CopyHeader? {
+        if let manifest = try Self.manifest(in: next) {
+            if manifest.header.base == nil {
+                try remove(path)
+                try check("rename", path) { rename(next, path) }
+            } else {
+                for file in manifest.files { try apply(file) }
+                try Self.write(Manifest(header: manifest.header), in: path)
+            }
+        }
+        try remove(next)
+        return try Self.manifest(in: path)?.header
+    }
+
+    /// Makes what is staged durable, and applies it. Its files must have been synced.
+    func commit(_ manifest: Manifest) throws {
+        try Self.write(manifest, in: staging)
+        try syncFolders(below: staging)
+        try check("rename", next) { rename(staging, next) }
+        try syncFolder(parentFolder(path))
+        _ = try settle()
+    }
+
+    func remove() throws { for directory in [next, path, staging] { try remove(directory) } }
+
+    /// The manifest goes first: without it a directory counts as missing.
+    private func remove(_ directory: String) throws {
+        if fileExists(directory) {
+            try removeFile("\(directory)/copy.json")
+            try syncFolder(directory)
+            try removeTree(directory)
+        }
+        try syncFolder(parentFolder(directory))
+    }
+
+    private func apply(_ file: Manifest.File) throws {
+        let source = try openFile("\(next)/\(file.name)", [.readOnly, .noFollow])
+        let target = try openFile("\(path)/\(file.name)", [.writeOnly, .noFollow])
+        try check("ftruncate", file.name) { ftruncate(target.raw, off_t(file.size)) }
+        for range in file.changed {
+            for offset in stride(from: range.lowerBound, to: range.upperBound, by: Int(SparseFile.chunk)) {
+                let count = Int(min(SparseFile.chunk, range.upperBound - offset))
+                try SparseFile.write(
+                    try SparseFile.read(source.raw, at: offset, count: count), to: target.raw, at: offset)
+            }
+        }
+        try check("fsync", file.name) { fsync(target.raw) }
+    }
+
+    private static func manifest(in directory: String) throws -> Manifest? {
+        guard fileExists("\(directory)/copy.json") else { return nil }
+        return try JSONDecoder().decode(
+            Manifest.self, from: Data(try readFile("\(directory)/copy.json", limit: 1 << 30)))
+    }
+
+    private static func write(_ manifest: Manifest, in directory: String) throws {
+        try writeFileAtomically("\(directory)/copy.json", Array(try JSONEncoder().encode(manifest)))
+    }
+}

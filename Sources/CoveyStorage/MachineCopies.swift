@@ -1,0 +1,57 @@
+package import CoveyModel
+
+/// Describes a copy of a VM's files that one node sends to another.
+package struct CopyHeader: Hashable, Codable, Sendable {
+    /// The VM.
+    package var machine: MachineID
+    /// Identifies the copy. That of a migration has the request's id.
+    package var id: String
+    /// The copy that it holds the changes since; nil if it is complete.
+    package var base: String?
+    /// The digest of the image that the root disk was made from.
+    package var imageDigest: String
+
+    /// Creates a header.
+    package init(machine: MachineID, id: String, base: String?, imageDigest: String) {
+        (self.machine, self.id, self.base, self.imageDigest) = (machine, id, base, imageDigest)
+    }
+}
+
+/// A piece of a copy.
+package enum CopyPart: Hashable, Sendable {
+    /// A file begins. The parts up to the next one belong to it.
+    case file(name: String, size: Int64)
+    case data(offset: Int64, [UInt8])
+    case zeros(offset: Int64, count: Int64)
+    /// Nothing is missing.
+    case end
+}
+
+/// Takes the parts of a copy, in order.
+package typealias CopySink = @Sendable (CopyPart) async throws -> Void
+
+/// The other nodes of a cluster, as targets for VMs.
+package protocol MachinePeers: Sendable {
+    /// The best other node for a VM, or `preferred` if that can run it. Errors: ``ErrorCode/exhausted`` if none can.
+    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID
+
+    /// Calls ``MachineReceiver/prepare(for:restoring:)`` on a node.
+    func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool
+
+    /// Sends a copy, and returns once it is durable there. `produce` need not send ``CopyPart/end``.
+    func send(
+        _ header: CopyHeader, to node: NodeID, _ produce: @escaping @Sendable (CopySink) async throws -> Void
+    ) async throws
+}
+
+/// A node, as the target of other nodes' VMs.
+package protocol MachineReceiver: Sendable {
+    /// Fetches a VM's image and kernel. Returns whether both are here.
+    ///
+    /// - Parameter run: The record of a run whose memory will be restored here.
+    /// - Throws: ``ErrorCode/unsupported`` if this host cannot restore it.
+    func prepare(for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool
+
+    /// Stores a copy, wholly or not at all. Errors: ``ErrorCode/conflict`` if its base or its sender is out of date.
+    func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws
+}

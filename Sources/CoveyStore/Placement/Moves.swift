@@ -1,0 +1,161 @@
+package import CoveyModel
+
+/// Moves a VM, its volumes and its operations to another node in one transaction, so that it always has exactly one.
+package struct Moves: Sendable {
+    let core: RepositoryCore
+    private var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
+    private var placements: Placements { Placements(core: core) }
+
+    /// What the scheduler needs to find another node for a VM: its demand, and the cluster without it.
+    ///
+    /// - Parameter target: The only node to consider. It overrides the node that the VM names.
+    package func demand(
+        of machine: VirtualMachine, for target: NodeID? = nil, in view: ClusterView
+    ) async throws -> (demand: Demand, view: ClusterView) {
+        var (unbound, view) = (machine, view)
+        (unbound.status.node, unbound.spec.volumes) = (nil, [])
+        if target != nil || machine.spec.placement?.node == nil { unbound.spec.placement?.nodeID = nil }
+        for index in view.members.indices {
+            view.members[index].reservations.removeAll { $0.machine == machine.metadata.id }
+        }
+        var demand = try await placements.demand(of: unbound, in: view)
+        demand.reservation.resources = Resources(machine.spec, isRunning: machine.spec.wanted != .stopped)
+        if let target { demand.pins[target] = "the VM's disks go to another node" }
+        if let node = machine.status.node { demand.excluded[node] = "the VM is there" }
+        return (demand, view)
+    }
+
+    /// A VM's volumes. Errors: ``ErrorCode/conflict`` if one of them cannot move with it.
+    @discardableResult
+    package func volumes(of machine: VirtualMachine) async throws -> [Volume] {
+        try await movableVolumes(of: machine).map(\.resource)
+    }
+
+    /// The HA VMs that have to leave a lost node.
+    ///
+    /// - Parameter isConfirmed: Whether an operator says that the host is off, in which case stopped ones leave too.
+    package func stranded(on node: NodeID, isConfirmed: Bool) async throws -> [VirtualMachine] {
+        let held = try await Reservations(core: core).list(KeySpace.reservations(node))[node] ?? []
+        let running = Set(held.filter(\.isRunning).map(\.machine))
+        return try await Machines(core).list(node: node).items.filter { machine in
+            let (spec, status) = (machine.spec, machine.status)
+            guard spec.isHighlyAvailable, !spec.deleting else { return false }
+            if isConfirmed { return true }
+            let isWanted =
+                running.contains(machine.metadata.id) || spec.hold != nil || spec.startRequest > status.observedStart
+            // Before `starting` no guest runs, and getting there takes a write that the node can no longer make.
+            let diesInTime =
+                status.phase.holdsNothing || [.scheduled, .preparing].contains(status.phase)
+                || status.conditions.contains { $0.type == Condition.fenced && $0.state == .yes }
+            return spec.wanted != .stopped && isWanted && diesInTime
+        }
+    }
+
+    /// Completes a migration whose files are on the target.
+    ///
+    /// - Parameter copied: The VM and its volumes as they were when the copy began.
+    /// - Throws: ``ErrorCode/conflict`` if they have changed since; ``ErrorCode/exhausted`` if the target has no room.
+    package func migrate(_ copied: VirtualMachine, volumes: [Volume], for request: MigrationRequest) async throws {
+        let name = copied.metadata.name
+        try await core.settle("migrating vm \(name)") { () async throws -> Void? in
+            var loaded = try await table.load(copied.metadata.id)
+            let machine = loaded.resource
+            if machine.status.migrated == MigrationOutcome(request) { return () }
+            try machine.checkMovable()
+            let attached = try await movableVolumes(of: machine)
+            guard machine.pendingMigration == request, machine.status.phase.holdsNothing,
+                machine.status.runGeneration == copied.status.runGeneration,
+                machine.status.suspended == copied.status.suspended,
+                attached.map(\.resource.metadata) == volumes.map(\.metadata)
+            else {
+                throw CoveyError(.conflict, "vm \(name) or a volume changed while it was copied", remedy: "try again")
+            }
+            var (status, draft) = (loaded.status, Draft())
+            status.migrated = MigrationOutcome(request)
+            let (from, to) = try await rebind(&loaded, &status, attached, to: request.target, hasCopy: true, &draft)
+            try await table.tell([Happening(.migrated, "migrated from node \(from) to node \(to)")], loaded, &draft)
+            return try await core.store.transact(draft.transaction).succeeded ? () : nil
+        }
+    }
+
+    /// Restarts a VM of a fenced node on another one. Returns false if the VM has changed, or its node has returned.
+    package func failOver(_ machine: VirtualMachine, to target: NodeID, after mark: Fencing.Mark) async throws -> Bool {
+        var loaded = try await table.load(machine.metadata.id)
+        guard loaded.resource == machine, let source = machine.status.node else { return false }
+        var (status, draft) = (loaded.status, Draft())
+        draft.compares.append(.modRevision(KeySpace.fenced(source), mark.revision))
+        let replica = status.replica
+        (status.phase, status.pid, status.suspended, status.forking) = (.pending, nil, nil, nil)
+        status.conditions = []
+        if replica == nil { (status.hasFiles, status.needsIdentity) = (nil, false) }
+        if let request = machine.pendingMigration {
+            status.migrated = MigrationOutcome(request, error: CoveyError(.failure, "the VM's node was lost"))
+        }
+        (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
+        // The old node cleans up after a finished run when it returns.
+        for entry in try await core.store.list(KeySpace.runs(source, machine.metadata.id)).entries {
+            var run = try Run.format.decode(entry.value)
+            (run.state, run.finishedAt) = (.finished, core.now())
+            draft.replace(entry, try Run.format.encode(run, over: entry.value))
+        }
+        let attached = try await movableVolumes(of: machine)
+        let (from, to) = try await rebind(&loaded, &status, attached, to: target, hasCopy: replica != nil, &draft)
+        let data = replica.map { replica in
+            let age = Duration.seconds(max(core.now().since(replica.takenAt), .zero).components.seconds + 1)
+            return "its replica of \(replica.takenAt): up to \(age.text) of writes are lost"
+        }
+        let message = "failed over from node \(from) to node \(to), and starts from \(data ?? "its image")"
+        try await table.tell([Happening(.failover, message)], loaded, &draft)
+        return try await core.store.transact(draft.transaction).succeeded
+    }
+
+    /// Adds the change of node. Returns the names of the old and the new one.
+    private func rebind(
+        _ loaded: inout Loaded<VirtualMachine>, _ status: inout MachineStatus, _ volumes: [Loaded<Volume>],
+        to target: NodeID, hasCopy: Bool, _ draft: inout Draft
+    ) async throws -> (from: String, to: String) {
+        let (source, nodes) = (try loaded.resource.boundNode(), Nodes(core: core))
+        let name = try await nodes.get(target).metadata.name
+        draft.compares.append(.exists(KeySpace.node(target)))
+        draft.expect(loaded.specEntry)
+        draft.delete(KeySpace.pending(loaded.record.id))
+        try await Machines(core).unbind(loaded, from: source, &draft)
+        let isPinned = loaded.record.spec.placement?.node != nil
+        if isPinned { loaded.record.spec.placement?.node = name }
+        loaded.record.spec.placement?.nodeID = isPinned ? target : nil
+        loaded.record.uidSlot = try await Machines(core).bind(loaded.resource, to: target, isRetry: true, &draft)
+        try await placements.assign(&loaded, to: target, &draft)
+        for var volume in volumes {
+            volume.status.node = target
+            draft.expect(volume.specEntry)
+            draft.replace(
+                volume.statusEntry, try Volume.statusFormat.encode(volume.status, over: volume.statusEntry.value))
+        }
+        (status.node, status.replica, status.diskLayers, status.bootID) = (target, nil, nil, nil)
+        for type in [Condition.scheduled, Condition.fenced, Condition.replicated] { status.conditions.clear(type) }
+        status.move = MachineMove(
+            number: (status.move?.number ?? 0) + 1, at: core.now(), hasCopy: hasCopy, volumes: volumes.map(\.record.id))
+        try await table.replace(loaded, status: status, &draft)
+        return (try await nodes.name(of: source), name)
+    }
+
+    private func movableVolumes(of machine: VirtualMachine) async throws -> [Loaded<Volume>] {
+        var found: [Loaded<Volume>] = []
+        for id in machine.spec.volumeIDs {
+            let volume = try await ResourceTable<Volume>(core: core).load(id)
+            let (name, spec) = (volume.record.name, volume.record.spec)
+            if let other = spec.attachments.first(where: { $0.machine != machine.metadata.id }) {
+                throw CoveyError(
+                    .conflict, "vm \(machine.metadata.name) cannot move: vm \(other.name) uses volume \(name) too",
+                    remedy: "detach it from one of them", resource: ResourceReference("volume", name))
+            }
+            guard volume.status.state == .ready, volume.status.size ?? spec.size >= spec.size else {
+                throw CoveyError(
+                    .conflict, "vm \(machine.metadata.name) cannot move: volume \(name) is being created or resized",
+                    remedy: "try again when that has finished", resource: ResourceReference("volume", name))
+            }
+            found.append(volume)
+        }
+        return found
+    }
+}

@@ -1,0 +1,128 @@
+import CoveyModel
+import CoveySystem
+import Glibc
+import Testing
+
+@Suite("Failover under partitions and outages, and with PostgreSQL", .tags(.machine), .serialized)
+struct LongAvailabilityTests {
+    /// Drops, or stops dropping, all traffic of some hosts to and from etcd.
+    private func cutEtcd(of hosts: [LocalCluster.Host], _ isCut: Bool) async throws {
+        let rules = "type filter hook input priority 0; tcp dport 7445-7446 drop; tcp sport 7445-7446 drop;"
+        for host in hosts {
+            let script =
+                isCut ? "echo 'table ip cut { chain cut { \(rules) }; }' | nft -f -" : "nft delete table ip cut"
+            try #require(try await host.shell(script).code == 0)
+        }
+    }
+
+    @Test(
+        "a restart or a hold kills nothing; a cut-off node and a store outage kill only HA VMs; a lost host is removed")
+    func outages() async throws {
+        try await LocalCluster.with { cluster in
+            let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+            try await cluster.form()
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            for node in ["a", "b"] { try await a.succeed("node", "cordon", node) }
+            let created = try await a.succeed("vm", "create", "--name", "ha", "--ha", "busybox")
+            #expect(created.error.contains("starts from its image"))
+            try await a.succeed("vm", "create", "--name", "kept", "busybox")
+            for node in ["a", "b"] { try await a.succeed("node", "uncordon", node) }
+            var ha = try await a.machine("ha")
+            let (id, kept) = (ha.metadata.id, try await a.machine("kept"))
+            try await RunLedger.watch(id) {
+                try await c.stop(SIGKILL)
+                try await c.start()
+                try await c.stop()
+                try await Task.sleep(for: .seconds(35))
+                try await c.start()
+                try await cluster.awaitVoters(a)
+                try await a.succeed("cluster", "hold", "3m")
+                try await cutEtcd(of: cluster.hosts, true)
+                try await Task.sleep(for: .seconds(30))
+                try await cutEtcd(of: cluster.hosts, false)
+                try await cluster.awaitVoters(a)
+                try await a.succeed("cluster", "hold", "0s")
+                #expect(try RunLedger.vmms(of: id) == [ha.status.pid])
+
+                // Each node ends its hold with its next heartbeats.
+                try await Task.sleep(for: .seconds(10))
+                try await cutEtcd(of: [c], true)
+                ha = try await a.awaitRun(after: ha)
+                #expect(ha.status.node != kept.status.node)
+                try await cutEtcd(of: [c], false)
+                try await cluster.awaitVoters(a)
+
+                try await cutEtcd(of: cluster.hosts, true)
+                try await eventually("the HA VM is fenced", within: .seconds(60)) { try RunLedger.vmms(of: id).isEmpty }
+                try await cutEtcd(of: cluster.hosts, false)
+                let again = try await a.awaitRun(after: ha)
+                #expect(again.status.runGeneration == ha.status.runGeneration + 1)
+                #expect(try RunLedger.vmms(of: kept.metadata.id) == [kept.status.pid])
+                try await cluster.awaitVoters(a)
+
+                try await b.succeed("fork", "kept", "--name", "twin", "--node", "a")
+                #expect(try await b.owner(of: "twin").name == "a")
+                #expect(try await b.succeed("exec", "twin", "hostname").text == "twin\n")
+
+                if try await b.owner(of: "ha").name != "c" { try await b.succeed("vm", "migrate", "ha", "--to", "c") }
+                ha = try await b.machine("ha")
+                #expect(try await b.run("node", "rm", "--force", "c").error.contains("sends heartbeats"))
+                try await c.powerOff()
+                try await eventually("the node is removed", within: .seconds(120)) {
+                    try await a.run("node", "rm", "--force", "c").code == 0
+                }
+                try await a.awaitRun(after: ha)
+                #expect(try await a.succeed("ps", "-a", "-q").lines.sorted() == ["ha", "twin"])
+            }
+        }
+    }
+
+    @Test("PostgreSQL under write load is migrated ten times without losing a row or its client, and then fails over")
+    func postgres() async throws {
+        try await LocalCluster.with { cluster in
+            let (root, a) = ("\(cluster.directory)/image", cluster.a)
+            try await cluster.form()
+            try await SoftwareScope.build(["\(SoftwareScope.scripts)/base.sh", root, "postgresql-15"])
+            try await SoftwareScope.build(["chroot", root, "install", "-d", "-o", "postgres", "/pg", "/run/postgresql"])
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await a.succeed("image", "register", "pg", root, "--init", "none")
+            try await a.succeed("volume", "create", "data", "--size", "1G")
+            try await a.succeed(
+                "run", "-d", "--name", "db", "--ha", "--replicate", "5s", "--volume", "data:/pg", "-e",
+                "PGDATA=/pg/data",
+                "-e", "POSTGRES_PASSWORD=x", "-e", "PATH=/usr/lib/postgresql/15/bin:/usr/local/bin:/usr/bin", "--wait",
+                "ready", "--ready", "tcp:5432", "pg", "postgres-entrypoint.sh", "postgres")
+            try await a.succeed("vm", "create", "--name", "client", "--node", "a", "pg")
+            let psql = "/usr/lib/postgresql/15/bin/psql postgres://postgres:x@db.vm -qAt -v ON_ERROR_STOP=1"
+            func query(_ sql: String) async throws -> String {
+                try await a.succeed("exec", "client", "sh", "-c", "\(psql) -c '\(sql)'").lines.joined()
+            }
+            func acknowledged() async throws -> Int {
+                Int(try await a.succeed("exec", "client", "tail", "-n", "1", "/acked").lines.joined()) ?? 0
+            }
+            _ = try await query("create table t (n serial primary key)")
+            // One connection, which reports each row after its commit.
+            let load = "yes 'insert into t default values returning n; select pg_sleep(0.05) \\g /dev/null' | \(psql)"
+            try await a.succeed("exec", "-d", "client", "sh", "-c", "\(load) > /acked; touch /disconnected")
+            try await RunLedger.watch(try await a.machine("db").metadata.id) {
+                for round in 0..<10 {
+                    try await a.succeed("vm", "migrate", "db", "--to", round % 2 == 0 ? "b" : "c")
+                    let before = try await acknowledged()
+                    try await eventually("the client writes on", within: .seconds(120)) {
+                        try await acknowledged() > before + 5
+                    }
+                }
+                #expect(try await a.run("exec", "client", "test", "-e", "/disconnected").code == 1)
+                let rows = try await acknowledged()
+                try await a.awaitReplica(of: "db")
+                let before = try await a.machine("db")
+                try await cluster.c.powerOff()
+                try await a.awaitRun(after: before)
+                try await eventually("PostgreSQL has recovered", within: .seconds(120)) {
+                    (try? await query("select 1")) == "1"
+                }
+                #expect(try await query("select count(*) from t where n <= \(rows)") == "\(rows)")
+            }
+        }
+    }
+}

@@ -1,0 +1,251 @@
+import CoveyModel
+import CoveyStorage
+import CoveyStore
+import CoveySystem
+import CoveyTesting
+import CoveyVMM
+import Synchronization
+import Testing
+
+@testable import CoveyNode
+
+/// Calls the other rig's agent directly.
+private struct DirectPeers: MachinePeers {
+    let from: NodeID
+    let other: Rig
+
+    private var receiver: any MachineReceiver {
+        get throws {
+            guard let agent = other.current else { throw CoveyError(.unavailable, "the other node is down") }
+            return agent.receiver
+        }
+    }
+
+    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) -> NodeID { other.node }
+
+    func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
+        try await receiver.prepare(for: machine, restoring: run)
+    }
+
+    func send(_ header: CopyHeader, to node: NodeID, _ produce: @Sendable (CopySink) async throws -> Void) async throws
+    {
+        let (stream, sink) = AsyncStream<CopyPart>.makeStream()
+        try await produce { sink.yield($0) }
+        sink.yield(.end)
+        sink.finish()
+        var parts = stream.makeAsyncIterator()
+        do { try await receiver.receive(header, from: from) { await parts.next() } } catch is FaultInjected {
+            throw CoveyError(.unavailable, "the other node has died")
+        }
+    }
+}
+
+/// Two nodes, and on the first a running VM with a volume.
+private struct Pair: Sendable {
+    let a: Rig
+    let b: Rig
+    let id: MachineID
+    let volume: VolumeID
+
+    static func with(
+        faults: FaultPoints = FaultPoints(), _ change: @escaping @Sendable (inout MachineSpec) -> Void = { _ in },
+        _ body: @escaping @Sendable (Pair) async throws -> Void
+    ) async throws {
+        try await Rig.with { a in
+            let b = try Rig(besides: a)
+            for (rig, name) in [(a, "a"), (b, "b")] {
+                try await a.repositories.nodes.register(.simulated(name, id: rig.node))
+            }
+            do {
+                try a.start(faults: faults, peers: DirectPeers(from: a.node, other: b))
+                try b.start(faults: faults, peers: DirectPeers(from: b.node, other: a))
+                let made = try await a.repositories.volumes.create(
+                    .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: a.node, requestID: "data")
+                _ = try await a.wait(made.operation)
+                let volume = made.volume.metadata.id
+                let (machine, created) = try await a.create("web") {
+                    $0.volumes = [VolumeMount(volume: "data", volumeID: volume, path: "/data")]
+                    change(&$0)
+                }
+                _ = try await a.wait(created)
+                try writeFileAtomically(a.layout.disk(machine.metadata.id), Array("written".utf8))
+                try await body(Pair(a: a, b: b, id: machine.metadata.id, volume: volume))
+            } catch {
+                await b.kill()
+                throw error
+            }
+            await b.kill()
+        }
+    }
+
+    func restartAgents() async throws {
+        for rig in [a, b] { await rig.kill() }
+        try b.start(peers: DirectPeers(from: b.node, other: a))
+        try a.start(peers: DirectPeers(from: a.node, other: b))
+    }
+
+    func migrate(to target: Rig, keepsMemory: Bool = true) async throws -> CoveyModel.Operation {
+        let request = MigrationRequest(id, to: target.node, keepsMemory: keepsMemory)
+        return try #require(try await a.want(id, .migrateMachine) { $0.migration = request })
+    }
+
+    /// Expects the VM to run once, on a node that has its data.
+    func expectIntact(on rig: Rig, boots: Int = 1) async throws {
+        try await a.wait(id, "it runs") { $0?.status.phase == .running && $0?.status.node == rig.node }
+        #expect(try readText(rig.layout.disk(id)) == "written")
+        #expect(try readFile("\(rig.folder)/volumes/\(volume)").starts(with: "ext4".utf8))
+        #expect(try await a.repositories.volumes.get(volume).status.node == rig.node)
+        #expect(a.host.living(id).count == 1 && a.host.violations() == [])
+        #expect(a.host.ledger.count { if case .booted(id, _) = $0 { true } else { false } } == boots)
+    }
+}
+
+@Suite(.timeLimit(.minutes(10))) struct MigrationTests {
+    @Test("a VM moves with its disk, volume and memory, leaves nothing, and moves back cold")
+    func thereAndBack() async throws {
+        try await Pair.with { pair in
+            #expect(try await pair.a.wait(pair.migrate(to: pair.b)).status.state == .succeeded)
+            try await pair.expectIntact(on: pair.b)
+            try await pair.a.eventually("the source is clean") {
+                try listFolder("\(pair.a.folder)/volumes").isEmpty && !fileExists(pair.a.layout.folder(pair.id))
+            }
+            #expect(try await pair.a.wait(pair.migrate(to: pair.a, keepsMemory: false)).status.state == .succeeded)
+            try await pair.expectIntact(on: pair.a, boots: 2)
+            for rig in [pair.a, pair.b] { #expect(try listFolder(rig.layout.copies) == []) }
+        }
+    }
+
+    @Test(
+        "after a crash at any step exactly one intact VM runs",
+        arguments: [
+            "migrate.prepared", "suspend.written", "suspend.recorded", "migrate.stopped", "migrate.sent",
+            "migrate.rebound",
+            "arrival.begun", "arrival.linked",
+        ])
+    func crash(at point: String) async throws {
+        let (died, death) = AsyncStream<Void>.makeStream()
+        let faults = FaultPoints { reached in
+            guard reached == point else { return }
+            death.finish()
+            throw FaultInjected(point: point)
+        }
+        try await Pair.with(faults: faults) { pair in
+            let operation = try await pair.migrate(to: pair.b)
+            try await died.end()
+            try await pair.restartAgents()
+            #expect(try await pair.a.wait(operation).status.state == .succeeded)
+            try await pair.expectIntact(on: pair.b)
+        }
+    }
+
+    @Test("if the save or the target fails, the VM continues where it was", arguments: ["save", "copy.staged"])
+    func failure(at point: String) async throws {
+        try await Pair.with(faults: FaultPoints { if $0 == point { throw FaultInjected(point: point) } }) { pair in
+            pair.a.host.fail(point, with: CoveyError(.exhausted, "no space"))
+            #expect(try await pair.a.wait(pair.migrate(to: pair.b)).status.state == .failed)
+            try await pair.expectIntact(on: pair.a)
+            #expect(try listFolder(pair.b.layout.copies) == [])
+        }
+    }
+
+    @Test("a cancelled migration leaves the VM where it was")
+    func cancel() async throws {
+        try await Pair.with { pair in
+            await pair.a.kill()
+            let operation = try await pair.migrate(to: pair.b)
+            try await pair.a.repositories.operations.requestCancel(operation.metadata.id)
+            try await pair.restartAgents()
+            #expect(try await pair.a.wait(operation).status.state == .cancelled)
+            try await pair.expectIntact(on: pair.a)
+        }
+    }
+
+    @Test("files of a VM from before it left are quarantined when it returns")
+    func superseded() async throws {
+        try await Pair.with { pair in
+            try makeFolder(pair.b.layout.folder(pair.id))
+            try writeFileAtomically(pair.b.layout.disk(pair.id), Array("older".utf8))
+            _ = try await pair.a.wait(pair.migrate(to: pair.b))
+            try await pair.expectIntact(on: pair.b)
+            let leak = try #require(try await pair.b.current?.leaks().first { $0.name.hasSuffix(".aside-1") })
+            #expect(try readText("\(leak.name)/root") == "older")
+        }
+    }
+
+    @Test("a replica takes changes wholly or not at all, only on its base and from its VM's node, until it is unneeded")
+    func replica() async throws {
+        try await Pair.with { pair in
+            let incoming = try #require(pair.b.current?.receiver as? IncomingCopies)
+            func send(_ id: String, on base: String?, from node: NodeID, _ parts: [CopyPart]) async throws {
+                var rest = parts[...]
+                let header = CopyHeader(machine: pair.id, id: id, base: base, imageDigest: "")
+                try await incoming.receive(header, from: node) { rest.popFirst() }
+            }
+            let (a, root) = (pair.a.node, "\(pair.b.layout.copies)/\(pair.id)/root")
+            try await send(
+                "1", on: nil, from: a, [.file(name: "root", size: 4), .data(offset: 0, [1, 2, 3, 4]), .end])
+            let change: [CopyPart] = [
+                .file(name: "root", size: 6), .zeros(offset: 1, count: 1), .data(offset: 3, [7, 8]),
+            ]
+            await #expect(throws: CoveyError.self) { try await send("2", on: "1", from: a, change) }
+            await #expect(throws: CoveyError.self) { try await send("2", on: "0", from: a, change + [.end]) }
+            await #expect(throws: CoveyError.self) {
+                try await send("2", on: "1", from: Rig.ids.next(), change + [.end])
+            }
+            await #expect(throws: CoveyError.self) {
+                try await send("2", on: nil, from: a, [.file(name: "vm/../../x", size: 1), .end])
+            }
+            #expect(try readFile(root) == [1, 2, 3, 4])
+            try await send("2", on: "1", from: a, change + [.end])
+            #expect(try readFile(root) == [1, 0, 3, 7, 8, 0])
+            try await incoming.sweep()
+            #expect(fileExists(root))
+            try await incoming.sweep()
+            #expect(try listFolder(pair.b.layout.copies) == [])
+        }
+    }
+
+    @Test("an HA VM that keeps failing its health check tries another node, and then stays down and says why")
+    func escalation() async throws {
+        try await Pair.with { spec in
+            spec.placement = Placement()
+            spec.placement?.onPartition = .stop
+            spec.health = HealthCheck(Probe(.tcp(port: 80)), action: .restart)
+        } _: { pair in
+            for rig in [pair.a, pair.b] { await rig.kill() }
+            func fail(after restarts: Int) async throws {
+                for process in pair.a.host.living(pair.id) { pair.a.host.terminate(process.plan.processName) }
+                try await pair.a.repositories.machines.updateStatus(pair.id) {
+                    ($0.phase, $0.lastEnd, $0.restarts) = (.stopping, .unhealthy, restarts)
+                    $0.endedAt = Rig.now()
+                }
+                try await pair.restartAgents()
+            }
+            try await fail(after: 5)
+            try await pair.expectIntact(on: pair.b, boots: 2)
+            for rig in [pair.a, pair.b] { await rig.kill() }
+            try await fail(after: 10)
+            let last = try await pair.a.wait(pair.id, "it gives up") { $0?.status.condition(Condition.gaveUp) != nil }
+            #expect(last?.status.phase == .failed && last?.status.node == pair.b.node)
+        }
+    }
+
+    @Test("a node under pressure, whose starts fail or that flaps takes no VMs until it recovers")
+    func health() {
+        var health = NodeHealth()
+        func reason(at seconds: Int, disk: Int64 = 9000, memory: Int64 = 9000) -> String? {
+            health.trouble(disk: .mebibytes(disk), memory: .mebibytes(memory), at: .seconds(seconds))?.reason
+        }
+        #expect([1500, 900, 1500, 2100].map { reason(at: 0, disk: $0) } == [nil, "DiskPressure", "DiskPressure", nil])
+        #expect([60, 130].map { reason(at: 0, memory: $0) } == ["MemoryPressure", nil])
+        let broken = Rig.ids.next(VirtualMachine.self)
+        for _ in 0..<9 { health.noteFailedStart(of: broken, at: .seconds(1)) }
+        #expect(reason(at: 2) == nil)
+        for _ in 0..<4 { health.noteFailedStart(of: Rig.ids.next(), at: .seconds(2)) }
+        #expect([3, 123].map { reason(at: $0) } == ["StartsFailing", nil])
+        health.noteLapse(at: .seconds(200))
+        #expect(reason(at: 201) == nil)
+        health.noteLapse(at: .seconds(300))
+        #expect([301, 421].map { reason(at: $0) } == ["Flapping", nil])
+    }
+}
