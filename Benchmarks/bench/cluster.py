@@ -1,7 +1,9 @@
 """Clusters: the scheduler, the placement controller, and calls through another node."""
 
+import contextlib
 import json
 import os
+import signal
 import subprocess
 import tempfile
 import time
@@ -33,8 +35,8 @@ def placements(_: None, rounds: int, programs: str) -> list[Figure]:
 class LocalCluster:
     """The three nodes of scripts/local-cluster, for the time of a `with` block."""
 
-    def __init__(self, programs: str) -> None:
-        self.environment = {**os.environ, "COVEY": f"{programs}/covey"}
+    def __init__(self, programs: str, timeout: int = 12) -> None:
+        self.environment = {**os.environ, "COVEY": f"{programs}/covey", "COVEY_CLUSTER_TIMEOUT": str(timeout)}
         self.parent = tempfile.mkdtemp(prefix="covey-bench-")
         self.directory = f"{self.parent}/c"
 
@@ -105,3 +107,35 @@ def overlay(_: None, rounds: int, programs: str) -> list[Figure]:
         pairs = [(rate(False), rate(True)) for _pair in range(2 * rounds)]
     ours, plain = (list(rates) for rates in zip(*pairs, strict=True))
     return [against("overlay", ours, plain, "MB/s", "a hand-made VXLAN", goal="0.9", better="more")]
+
+
+def time_failover(programs: str, timeout: int) -> float:
+    with LocalCluster(programs, timeout) as cluster:
+        cluster.covey("b", "node", "cordon", "b")
+        cluster.covey("b", "node", "cordon", "c")
+        cluster.covey("b", "vm", "create", "--name", "ha", "--ha", "busybox")
+        cluster.covey("b", "node", "uncordon", "b")
+        instance = json.loads(Path(f"{cluster.directory}/a/state/identity.json").read_text())["instance"]
+        # The daemon, its guard, its etcd member and the VM. Node a leads both etcd and the controllers.
+        doomed = [int(Path(f"{cluster.directory}/a.pid").read_text())]
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if instance.encode() in (process / "cgroup").read_bytes() + (process / "cmdline").read_bytes():
+                    doomed.append(int(process.name))
+        start = time.monotonic()
+        for pid in doomed:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        while not any(Path(f"{cluster.directory}/b/vms").glob("*/handle.json")):
+            if time.monotonic() - start > 120:
+                raise SystemExit("error: the VM has not failed over")
+            time.sleep(0.05)
+        return time.monotonic() - start
+
+
+def failover(_: None, rounds: int, programs: str) -> list[Figure]:
+    """From the death of a host to the launch of its HA VM's VMM on another."""
+    return [
+        alone(name, [time_failover(programs, timeout) for _round in range(rounds)], "s", goal=goal)
+        for name, timeout, goal in (("failover", 12, "30 s"), ("failover-tight", 3, "12 s"))
+    ]

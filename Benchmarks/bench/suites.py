@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 
-from .cluster import forwarding, overlay, placements, scheduler
+from .cluster import failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon
 from .figures import alone, against
@@ -298,5 +298,6 @@ SUITES = {
     "scheduler": (scheduler, False, True),
     "placements": (placements, False, True),
     "forwarding": (forwarding, False, False),
+    "failover": (failover, False, False),
     "overlay": (overlay, False, False),
 }
