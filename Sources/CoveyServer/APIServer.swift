@@ -72,7 +72,7 @@ package final class APIServer: Sendable {
         do {
             try await withTaskCancellationHandler {
                 try await withThrowingDiscardingTaskGroup { group in
-                    group.addTask { try await server.serve() }
+                    group.addTask { try await server.serveUntilCancelled() }
                     group.addTask { [shutdown, health] in
                         await shutdown.wait()
                         health.set(serving: false)
@@ -129,8 +129,8 @@ package final class APIServer: Sendable {
             services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
         do {
             try await withThrowingDiscardingTaskGroup { group in
-                group.addTask { try await api.serve() }
-                if identity.isVoter { group.addTask { try await enrollment.serve() } }
+                group.addTask { try await api.serveUntilCancelled() }
+                if identity.isVoter { group.addTask { try await enrollment.serveUntilCancelled() } }
             }
         } catch {
             // The transport wraps a cancellation in an error of its own.
