@@ -46,8 +46,9 @@ struct PackagedHost: Sendable {
         let built = try await outer.run(words, limit: .seconds(900))
         guard built.code == 0 else { throw CoveyError(.failure, "image build: \(built)") }
         try writeFileAtomically("\(outer.folder)/devices.service", Array(Self.devices.utf8), mode: 0o644)
+        // With two CPUs, QEMU's emulated SVM can hang the host.
         try await outer.succeed(
-            "vm", "create", "--name", name, "--cpus", "2", "--memory", "2G", "--disk", "6G", "--timeout", "5m",
+            "vm", "create", "--name", name, "--cpus", "1", "--memory", "2G", "--disk", "6G", "--timeout", "5m",
             "--file",
             "\(outer.folder)/devices.service:/etc/systemd/system/devices.service", "host", limit: .seconds(320))
         try await succeed("getent group kvm || groupadd --system kvm")
