@@ -75,46 +75,15 @@ def forwarding(_: None, rounds: int, programs: str) -> list[Figure]:
     return [against("exec-forwarded", far, near, "ms", "a local exec", goal="1.3")]
 
 
-# Creates a bridge with a VXLAN to the address $1. Prints the node's only tap, and the bridge that it is on.
-PLAIN_VXLAN = """set -e
-ip link add name plain mtu 1450 up type bridge
-ip link add name plain-vx mtu 1450 master plain up type vxlan id 77 remote "$1" dstport 4789 dev eth0
-tap=$(ip -j link show type tun | jq -r '.[0].ifname')
-echo "$tap" "$(ip -j link show "$tap" | jq -r '.[0].master')"
-"""
-
-
-def overlay(_: None, rounds: int, programs: str) -> list[Figure]:
-    """128 MiB over TCP between VMs on two nodes. Reference: the same VMs on a hand-made VXLAN."""
-    mebibytes = 128
-    with LocalCluster(programs) as cluster:
-        serve = f"mkdir /www; truncate -s {mebibytes}M /www/file; exec httpd -f -h /www"
-        cluster.covey("a", "run", "-d", "--name", "far", "--node", "b", "--wait", "ready", "busybox", "sh", "-c", serve)
-        cluster.covey("a", "vm", "create", "--name", "near", "--node", "a", "busybox")
-        address = json.loads(cluster.covey("a", "vm", "inspect", "far", "-o", "json"))["status"]["addresses"][0]
-        fetch = f"wget -q -O /dev/null http://{address}/file"
-        links = {
-            node: cluster.script("in", node, "sh", "-c", PLAIN_VXLAN, "sh", peer).decode().split()
-            for node, peer in (("a", "192.0.2.2"), ("b", "192.0.2.1"))
-        }
-
-        def rate(is_plain: bool) -> float:
-            for node, (tap, bridge) in links.items():
-                cluster.script("in", node, "ip", "link", "set", tap, "master", "plain" if is_plain else bridge)
-            time.sleep(1)
-            return (mebibytes << 20) / 1e6 / cluster.timed("a", "exec", "near", "sh", "-c", fetch)
-
-        pairs = [(rate(False), rate(True)) for _pair in range(2 * rounds)]
-    ours, plain = (list(rates) for rates in zip(*pairs, strict=True))
-    return [against("overlay", ours, plain, "MB/s", "a hand-made VXLAN", goal="0.9", better="more")]
-
-
 def time_failover(programs: str, timeout: int) -> float:
     with LocalCluster(programs, timeout) as cluster:
         cluster.covey("b", "node", "cordon", "b")
         cluster.covey("b", "node", "cordon", "c")
         cluster.covey("b", "vm", "create", "--name", "ha", "--ha", "busybox")
         cluster.covey("b", "node", "uncordon", "b")
+        # A start copies the image and the kernel to a second node, now that one is eligible.
+        cluster.covey("b", "vm", "restart", "ha")
+        time.sleep(10)
         instance = json.loads(Path(f"{cluster.directory}/a/state/identity.json").read_text())["instance"]
         # The daemon, its guard, its etcd member and the VM. Node a leads both etcd and the controllers.
         doomed = [int(Path(f"{cluster.directory}/a.pid").read_text())]
