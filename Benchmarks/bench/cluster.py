@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
+from typing import Self
 
 from .figures import Figure, against, alone
 from .stores import Etcd, bench, milliseconds
@@ -40,7 +41,7 @@ class LocalCluster:
         self.parent = tempfile.mkdtemp(prefix="covey-bench-")
         self.directory = f"{self.parent}/c"
 
-    def __enter__(self) -> "LocalCluster":
+    def __enter__(self) -> Self:
         try:
             self.script("up")
         except BaseException:
