@@ -194,7 +194,10 @@ import Testing
             let pid = try await fixture.client.spawn(request).identity.pid
             request.descriptors = []
             try writeAll(writer.raw, Array("one\n".utf8))
-            try await eventually("one is there") { try readText("\(fixture.folder)/talker.log") == "one\n" }
+            // A log is created by its first write.
+            try await eventually("one is there") {
+                ["log", "err"].allSatisfy { (try? readText("\(fixture.folder)/talker.\($0)")) == "one\n" }
+            }
             try await fixture.killGuard()
             try writeAll(writer.raw, Array("two\n".utf8))
             _ = try await fixture.client.processes()
