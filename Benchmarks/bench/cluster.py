@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from .figures import Figure, against, alone
 from .stores import Etcd, bench, milliseconds
@@ -61,6 +61,9 @@ class LocalCluster:
         command = [self.environment["COVEY"], "--host", f"unix:{self.directory}/{node}/covey.sock", *words]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=300).stdout
 
+    def inspect(self, vm: str) -> Any:
+        return json.loads(self.covey("b", "vm", "inspect", vm, "-o", "json"))
+
     def timed(self, node: str, *words: str) -> float:
         start = time.monotonic()
         self.covey(node, *words)
@@ -74,6 +77,52 @@ def forwarding(_: None, rounds: int, programs: str) -> list[Figure]:
         pairs = [[cluster.timed(node, "exec", "bench", "true") for node in "ba"] for _pair in range(20 * rounds)]
     far, near = (milliseconds(times) for times in zip(*pairs, strict=True))
     return [against("exec-forwarded", far, near, "ms", "a local exec", goal="1.3")]
+
+
+# Creates a bridge with a VXLAN to the address $1.
+PLAIN_VXLAN = """set -e
+ip link add name plain mtu 1450 up type bridge
+ip link add name plain-vx mtu 1450 master plain up type vxlan id 77 remote "$1" dstport 4789 dev eth0
+"""
+# Moves tap $1 to bridge $2. $3 says whether bridged frames pass the IP firewall, which knows only Covey's bridges.
+MOVE_TAP = """set -e
+ip link set "$1" master "$2"
+filter=/proc/sys/net/bridge/bridge-nf-call-iptables
+[ ! -e $filter ] || echo "$3" > $filter
+"""
+
+
+def overlay(_: None, rounds: int, programs: str) -> list[Figure]:
+    """128 MiB over TCP between VMs on two nodes. Reference: the same VMs on a hand-made VXLAN."""
+    mebibytes = 128
+    with LocalCluster(programs) as cluster:
+        serve = f"mkdir /www; truncate -s {mebibytes}M /www/file; exec httpd -f -h /www"
+        cluster.covey("a", "run", "-d", "--name", "far", "--node", "b", "--wait", "ready", "busybox", "sh", "-c", serve)
+        cluster.covey("a", "vm", "create", "--name", "near", "--node", "a", "busybox")
+        fetch = f"wget -q -O /dev/null http://{cluster.inspect('far')['status']['addresses'][0]}/file"
+        for node, peer in (("a", "192.0.2.2"), ("b", "192.0.2.1")):
+            cluster.script("in", node, "sh", "-c", PLAIN_VXLAN, "sh", peer)
+
+        def tap(node: str) -> tuple[str, str]:
+            link = json.loads(cluster.script("in", node, "ip", "-j", "link", "show", "type", "tun"))[0]
+            return link["ifname"], link["master"]
+
+        links = {node: tap(node) for node in "ab"}
+
+        def rate(is_plain: bool) -> float:
+            # A daemon takes its taps back every 20 s, which spoils that attempt.
+            for _attempt in range(5):
+                wanted = {node: (name, "plain" if is_plain else bridge) for node, (name, bridge) in links.items()}
+                for node, link in wanted.items():
+                    cluster.script("in", node, "sh", "-c", MOVE_TAP, "sh", *link, "0" if is_plain else "1")
+                taken = cluster.timed("a", "exec", "near", "sh", "-c", fetch)
+                if all(tap(node) == link for node, link in wanted.items()):
+                    return (mebibytes << 20) / 1e6 / taken
+            raise SystemExit("error: the taps do not stay on their bridges")
+
+        pairs = [(rate(False), rate(True)) for _pair in range(3 * rounds)]
+    ours, plain = (list(rates) for rates in zip(*pairs, strict=True))
+    return [against("overlay", ours, plain, "MB/s", "a hand-made VXLAN", goal="0.9", better="more")]
 
 
 def time_failover(programs: str, timeout: int) -> float:

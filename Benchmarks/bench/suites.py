@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 
-from .cluster import failover, forwarding, placements, scheduler
+from .cluster import failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon
 from .figures import alone, against
@@ -299,4 +299,5 @@ SUITES = {
     "placements": (placements, False, True),
     "forwarding": (forwarding, False, False),
     "failover": (failover, False, False),
+    "overlay": (overlay, False, False),
 }
