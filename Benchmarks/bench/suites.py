@@ -13,6 +13,7 @@ from .copies import copy, copy_files
 from .daemon import Daemon
 from .figures import alone, against
 from .forks import fork_many, forks, snapshot_pause, starts
+from .migration import migration, replication
 from .names import names
 from .networks import network
 from .rawqemu import RawQEMU
@@ -299,5 +300,7 @@ SUITES = {
     "placements": (placements, False, True),
     "forwarding": (forwarding, False, False),
     "failover": (failover, False, False),
+    "migration": (migration, False, False),
+    "replication": (replication, False, False),
     "overlay": (overlay, False, False),
 }

@@ -45,16 +45,20 @@ extension CoveyClient {
         _ = try await repeatable { try await cluster.hold(request, options: membershipOptions) }
     }
 
-    /// Asks for a VM to be moved; nil lets the scheduler choose. Returns the target and the mode that is used.
+    /// Asks for a VM to be moved; nil lets the scheduler choose. Returns the target, the mode that is used, and why
+    /// `auto` did not choose `live`.
     package func migrateMachine(
         _ name: String, to node: String?, mode: MigrationMode
-    ) async throws -> (mutation: Mutation<VirtualMachine>, node: String, mode: MigrationMode) {
+    ) async throws -> (mutation: Mutation<VirtualMachine>, node: String, mode: MigrationMode, notLive: String?) {
         let request = Covey_V1_MigrateVirtualMachineRequest.with {
             ($0.tenant, $0.name, $0.requestID, $0.mode) = (tenant, name, Self.requestID(), mode.wire)
             if let node { $0.node = node }
         }
         let answer = try await once { try await machines.migrate(request, options: options) }
-        return (try await mutate { answer.mutation }, answer.node, try MigrationMode(wire: answer.mode, "mode"))
+        return (
+            try await mutate { answer.mutation }, answer.node, try MigrationMode(wire: answer.mode, "mode"),
+            answer.hasNotLive ? answer.notLive : nil
+        )
     }
 
     /// Cordons a node and migrates its VMs.

@@ -4,25 +4,29 @@ package import Logging
 
 /// Runs the controllers that a store needs once, whatever the number of its nodes.
 package struct Controllers: Sendable {
-    /// How long placement pauses after the leader has died, in seconds.
-    private static let lease = 5
     private static let pruneInterval = Duration.seconds(300)
 
     private let repositories: Repositories
     private let node: NodeID
     private let isShared: Bool
+    /// How long placement and failover pause after the leader has died, in seconds.
+    private let lease: Int
     private let now: @Sendable () -> Timestamp
     private let clock: StoreClock
     private let logger: Logger
 
-    /// - Parameter isShared: Whether other daemons may use the store. One of them is elected then.
+    /// - Parameters:
+    ///   - isShared: Whether other daemons may use the store. One of them is elected then.
+    ///   - timeout: The seconds after which a node counts as silent.
     package init(
-        _ repositories: Repositories, node: NodeID, isShared: Bool, now: @escaping @Sendable () -> Timestamp,
+        _ repositories: Repositories, node: NodeID, isShared: Bool, timeout: Int,
+        now: @escaping @Sendable () -> Timestamp,
         clock: StoreClock = StoreClock(), logger: Logger
     ) {
         self.repositories = repositories
         self.node = node
         self.isShared = isShared
+        lease = min(5, timeout - 1)
         self.now = now
         self.clock = clock
         self.logger = logger
@@ -31,7 +35,7 @@ package struct Controllers: Sendable {
     /// Runs until it is cancelled, through store outages and lost elections.
     package func run() async throws {
         let election = Election(
-            store: repositories.store, name: "controllers", candidate: "\(node)", seconds: Self.lease, clock: clock)
+            store: repositories.store, name: "controllers", candidate: "\(node)", seconds: lease, clock: clock)
         while true {
             do {
                 if isShared {

@@ -80,6 +80,7 @@ package struct FailoverController: Sendable {
             let replica = try replica(of: machine)
             let (demand, view) = try await repositories.moves.demand(
                 of: machine, for: replica, in: try await repositories.placements.view(from: node))
+            if replica == nil, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
             var scheduler = Scheduler(view)
             switch scheduler.schedule(demand) {
             case .place(let target): _ = try await repositories.moves.failOver(machine, to: target, after: mark)
@@ -99,6 +100,24 @@ package struct FailoverController: Sendable {
             throw CoveyError(.conflict, "it has no complete replica yet")
         }
         return replica.node
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if the VM's image or kernel can be neither fetched nor rebuilt.
+    private func checkArtifacts(of machine: VirtualMachine, in view: ClusterView) async throws {
+        let present = Set(view.members.filter(\.isPresent).map(\.node.metadata.id))
+        if machine.status.standby.map(present.contains) == true { return }
+        func check(_ what: String, isRepeatable: Bool, owner: NodeID?) throws {
+            guard !isRepeatable, let owner, !present.contains(owner) else { return }
+            throw CoveyError(.conflict, "no other node is known to have its \(what)")
+        }
+        if let id = machine.spec.imageID {
+            let image = try await repositories.images.get(id)
+            try check("image", isRepeatable: image.spec.isRepeatable, owner: image.status.node)
+        }
+        if let id = machine.spec.kernelID {
+            let kernel = try await repositories.kernels.get(id)
+            try check("kernel", isRepeatable: kernel.spec.isRepeatable, owner: kernel.status.node)
+        }
     }
 
     private func block(_ machine: VirtualMachine, _ error: CoveyError) async throws {

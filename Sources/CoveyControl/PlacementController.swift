@@ -52,7 +52,7 @@ package struct PlacementController: Sendable {
         guard !waiting.isEmpty else { return (queue.revision, false) }
         let view = try await placements.view(from: node)
         var demands: [Demand] = []
-        for machine in waiting.values {
+        for machine in queue.items where waiting[machine.metadata.id] != nil {
             try await attempt(machine) { demands.append(try await placements.demand(of: machine, in: view)) }
         }
         var scheduler = Scheduler(view)
@@ -76,7 +76,7 @@ package struct PlacementController: Sendable {
     /// One node's bindings are written in order, since they compare the same key.
     private func bind(_ bindings: [NodeID: [VirtualMachine]]) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
-            for (index, (node, machines)) in bindings.enumerated() {
+            for (index, (node, machines)) in bindings.sorted(by: { $0.key < $1.key }).enumerated() {
                 if index >= Self.concurrency { try await group.next() }
                 group.addTask {
                     for machine in machines {

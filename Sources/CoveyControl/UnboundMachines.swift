@@ -20,7 +20,7 @@ struct UnboundMachines {
             if try await settle(machine, unfinished) { waiting[id] = machine }
         }
         // Left by a controller that stopped between a deletion and its operations.
-        for (target, unfinished) in operations {
+        for (target, unfinished) in operations.sorted(by: { $0.key < $1.key }) {
             guard let id = MachineID(target), try await ifFound({ try await repositories.machines.get(id) }) == nil
             else { continue }
             for operation in unfinished { try await finish(operation, operation.spec.kind.stateOnceDeleted) }

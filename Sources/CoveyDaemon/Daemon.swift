@@ -234,7 +234,9 @@ package struct Daemon: Sendable {
         }
         // It stops before the presence, so that its hold is stored before the node falls silent.
         if let heartbeat { loops.append { try await cluster.restart(after: heartbeat.run) } }
-        let controllers = Controllers(repositories, node: identity.node, isShared: isShared, now: now, logger: logger)
+        let controllers = Controllers(
+            repositories, node: identity.node, isShared: isShared, timeout: settings.clusterTimeout, now: now,
+            logger: logger)
         loops += [
             { try await state.store.run() }, { try await state.store.compactRegularly() },
             { try await controllers.run() }, { try await agent.run() },

@@ -4,7 +4,7 @@ internal import CoveyValues
 internal import Glibc
 
 extension Guard {
-    /// The loop's timers stand still while the host is suspended, so none waits for the deadline itself.
+    /// The event loop's timers do not count time in host suspend, so the deadline is polled.
     private static let fenceInterval = Duration.milliseconds(200)
 
     func changeFence(_ change: FenceChange) throws -> GuardResponse {

@@ -108,7 +108,7 @@ struct LaunchFiles: Sendable {
         try MemoryLeft.check(for: plan.memory)
         let name = "covey-\(plan.machine)"
         let file = FileDescriptor(
-            owning: try check("memfd_create", name) { covey_guest_memory(name, plan.memory.bytes) })
+            owning: try check("memfd_create", name) { covey_guest_memory(name, plan.paddedMemory) })
         // QEMU opens it once more, as its own user.
         try check("fchown", name) { fchown(file.raw, plan.user, plan.user) }
         try check("fchmod", name) { fchmod(file.raw, 0o600) }

@@ -114,7 +114,7 @@ struct QEMUCommandLine: Sendable {
     }
 
     private var memory: [String] {
-        let size = "\(plan.memory.bytes)B"
+        let size = "\(plan.paddedMemory)B"
         // What a template holds is copied where it is written to.
         let share = plan.state?.template == nil ? "on" : "off"
         return [
@@ -181,7 +181,7 @@ struct QEMUCommandLine: Sendable {
     }
 
     /// What it goes on from is read when the control socket says so.
-    private var incoming: [String] { plan.state == nil ? [] : ["-incoming", "defer"] }
+    private var incoming: [String] { plan.boots ? [] : ["-incoming", "defer"] }
 
     /// The channel's port, in QEMU's events.
     static let guestPort = "guest-port"
@@ -203,4 +203,9 @@ struct QEMUCommandLine: Sendable {
     func escaped(_ text: String) -> String {
         text.reduce(into: "") { $0 += $1 == "," ? ",," : String($1) }
     }
+}
+
+extension LaunchPlan {
+    var paddedMemory: Int64 { memory.bytes + memoryPadding.bytes }
+    var boots: Bool { state == nil && !awaitsMigration }
 }

@@ -73,7 +73,7 @@ extension QEMUDriver {
         do {
             let version = try await client.handshake(within: deadlines.ready)
             let status = try await client.execute("query-status", within: deadlines.ready)["status"]?.text
-            let first = plan.state == nil ? "prelaunch" : "inmigrate"
+            let first = plan.boots ? "prelaunch" : "inmigrate"
             guard status == first else {
                 throw CoveyError(.failure, "QEMU started in state \(status ?? "unknown") instead of \(first)")
             }
@@ -85,7 +85,7 @@ extension QEMUDriver {
             }
             let handle = MachineHandle(plan: plan, driver: .qemu, vmmVersion: version, process: process.identity)
             undo.clear()
-            return QEMUMachine(handle: handle, client: client, watch: watch, pool: pool)
+            return QEMUMachine(handle: handle, client: client, watch: watch, pool: pool, reactor: reactor)
         } catch {
             client.close()
             // A process that has ended says more than the connection that ended with it.

@@ -73,7 +73,8 @@ package struct QEMUDriver: VMMDriver {
             _ = try await client.handshake(within: deadlines.adopt)
             let status = try await client.execute("query-status", within: deadlines.adopt)
             return QEMUMachine(
-                handle: handle, client: client, watch: watch, pool: pool, first: VMMEvent(status: status))
+                handle: handle, client: client, watch: watch, pool: pool, reactor: reactor,
+                first: VMMEvent(status: status))
         } catch {
             watch.cancel()
             client.close()

@@ -9,23 +9,22 @@ extension QEMUMachine: BackupVMM {
     /// Descriptor sets from here on are the targets'.
     private static let firstBackupSet: Int64 = 2000
 
+    private var backups: BlockJobs { BlockJobs(client: client, prefix: Self.backup) }
+
     package func capture(_ serials: [String], in directory: String, isIncremental: Bool) async throws
         -> [any DiskCapture]
     {
         try await abortCapture()
         do {
             var (actions, captures): ([JSONValue], [Qcow2Capture]) = ([], [])
-            for (index, serial) in serials.enumerated() {
-                let (disk, target) = (try await disk(serial), "\(Self.backup)\(index)")
+            for (index, disk) in try await client.disks(serials).enumerated() {
                 let capture = Qcow2Capture(path: "\(directory)/\(index).qcow2", size: disk.size)
-                try await addTarget(target, try await pool.run { try capture.create() }, index)
+                try await addTarget(backups.target(index), try await pool.run { try capture.create() }, index)
                 captures.append(capture)
-                actions += Self.actions(from: disk.node, hasBitmap: disk.hasBitmap, to: target, isIncremental)
+                actions += self.actions(from: disk, index, isIncremental)
             }
             try await client.execute("transaction", .object(["actions": .array(actions)]), within: .seconds(60))
-            if let failure = try await awaitJobs().lazy.compactMap({ $0["error"]?.text }).first {
-                throw CoveyError(.failure, "QEMU cannot copy a disk: \(failure)")
-            }
+            try await backups.wait(for: "concluded")
             // Closing the targets flushes them.
             try await abortCapture()
             return captures
@@ -37,37 +36,25 @@ extension QEMUMachine: BackupVMM {
     }
 
     package func abortCapture() async throws {
-        for job in try await jobs() where job["status"]?.text != "concluded" {
-            // One that has just ended refuses.
-            _ = try? await client.execute("job-cancel", .object(["id": job["id"] ?? .null]))
-        }
-        for job in try await withDeadline(.seconds(60), "ending a disk copy", operation: { try await self.awaitJobs() })
-        {
-            try await client.execute("job-dismiss", .object(["id": job["id"] ?? .null]))
-        }
-        for node in try await list("query-named-block-nodes", .object(["flat": .bool(true)])) {
-            guard let name = node["node-name"]?.text, name.hasPrefix(Self.backup) else { continue }
-            try await client.execute("blockdev-del", .object(["node-name": .string(name)]), within: .seconds(60))
-        }
-        for set in try await list("query-fdsets").compactMap({ $0["fdset-id"]?.whole }) where set >= Self.firstBackupSet
-        {
+        try await backups.remove()
+        for set in try await client.list("query-fdsets").compactMap({ $0["fdset-id"]?.whole })
+        where set >= Self.firstBackupSet {
             // A set disappears by itself with its last user.
             _ = try? await client.execute("remove-fd", .object(["fdset-id": .integer(set)]))
         }
     }
 
-    private static func actions(from node: String, hasBitmap: Bool, to target: String, _ isIncremental: Bool)
-        -> [JSONValue]
-    {
+    private func actions(from disk: GuestDisk, _ index: Int, _ isIncremental: Bool) -> [JSONValue] {
         var job: [String: JSONValue] = [
-            "job-id": .string("\(target)-job"), "device": .string(node), "target": .string(target),
+            "job-id": .string(backups.job(index)), "device": .string(disk.node),
+            "target": .string(backups.target(index)),
             "sync": .string(isIncremental ? "incremental" : "full"), "auto-dismiss": .bool(false),
         ]
-        if isIncremental { job["bitmap"] = .string(backup) }
+        if isIncremental { job["bitmap"] = .string(Self.backup) }
         let copy = JSONValue.object(["type": .string("blockdev-backup"), "data": .object(job)])
         let reset = JSONValue.object([
-            "type": .string("block-dirty-bitmap-\(hasBitmap ? "clear" : "add")"),
-            "data": .object(["node": .string(node), "name": .string(backup)]),
+            "type": .string("block-dirty-bitmap-\(disk.bitmaps.contains(Self.backup) ? "clear" : "add")"),
+            "data": .object(["node": .string(disk.node), "name": .string(Self.backup)]),
         ])
         return isIncremental ? [copy] : [reset, copy]
     }
@@ -83,44 +70,5 @@ extension QEMUMachine: BackupVMM {
                 "driver": .string("qcow2"), "node-name": .string(name), "cache": cache,
                 "file": .object(["driver": .string("file"), "filename": .string("/dev/fdset/\(set)"), "cache": cache]),
             ]))
-    }
-
-    /// The node of the disk with a serial number.
-    private func disk(_ serial: String) async throws -> (node: String, size: Int64, hasBitmap: Bool) {
-        for device in try await list("query-block") {
-            guard let path = device["qdev"]?.text, let medium = device["inserted"],
-                let node = medium["node-name"]?.text,
-                let size = medium["image"]?["virtual-size"]?.whole
-            else { continue }
-            let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
-            let found = try await client.execute(
-                "qom-get", .object(["path": .string(absolute), "property": .string("serial")]))
-            guard found.text == serial else { continue }
-            guard case .array(let bitmaps)? = medium["dirty-bitmaps"] else { return (node, size, false) }
-            return (node, size, bitmaps.contains { $0["name"]?.text == Self.backup })
-        }
-        throw CoveyError(.notFound, "the VM has no disk \(serial)")
-    }
-
-    /// Polls, because a daemon that adopts a VM has missed the events. Errors: ``ErrorCode/deadline`` on a stall.
-    private func awaitJobs() async throws -> [JSONValue] {
-        try await withStallLimit(.seconds(300), "the copy of a disk") { progressed in
-            var last: [JSONValue] = []
-            while true {
-                let jobs = try await self.jobs()
-                if jobs.allSatisfy({ $0["status"]?.text == "concluded" }) { return jobs }
-                if jobs != last { progressed() }
-                last = jobs
-                try await Task.sleep(for: .milliseconds(50))
-            }
-        }
-    }
-
-    private func jobs() async throws -> [JSONValue] {
-        try await list("query-jobs").filter { $0["id"]?.text?.hasPrefix(Self.backup) == true }
-    }
-
-    private func list(_ command: String, _ arguments: JSONValue? = nil) async throws -> [JSONValue] {
-        if case .array(let items) = try await client.execute(command, arguments) { items } else { [] }
     }
 }

@@ -62,35 +62,21 @@ extension QEMUMachine: TemplateVMM {
         return try await client.devices(pool, givesUpDisks: runs)
     }
 
-    private func guestMemory() async throws -> GuestMemory {
+    func guestMemory() async throws -> GuestMemory {
         let (path, process) = (memoryPath, handle.process.pid)
         return try await pool.run { try GuestMemory(path, of: process) }
     }
 }
 
 extension QMPClient {
-    /// How a migration stands; QEMU's own words. Source: QEMU, qapi/migration.json (`MigrationStatus`).
-    private enum Migration {
-        case under
-        case completed
-        case failed(String)
-
-        init(_ answer: JSONValue) {
-            switch answer["status"]?.text {
-            case "completed": self = .completed
-            case "failed": self = .failed(answer["error-desc"]?.text ?? "QEMU reported no reason")
-            case "cancelled": self = .failed("it was cancelled")
-            case _: self = .under
-            }
-        }
-    }
-
     /// Whether migrations leave out memory that is shared: it stays where it is.
     func leaveMemoryOut(_ isLeftOut: Bool) async throws {
-        let capability: JSONValue = .object([
-            "capability": .string("x-ignore-shared"), "state": .bool(isLeftOut),
-        ])
-        try await execute("migrate-set-capabilities", .object(["capabilities": .array([capability])]))
+        try await setCapabilities(["x-ignore-shared"], to: isLeftOut)
+    }
+
+    func setCapabilities(_ names: [String], to state: Bool) async throws {
+        let capabilities = names.map { JSONValue.object(["capability": .string($0), "state": .bool(state)]) }
+        try await execute("migrate-set-capabilities", .object(["capabilities": .array(capabilities)]))
     }
 
     /// What the devices have to say, whose CPUs stand still. A migration would write memory too, all that is mapped.
@@ -142,22 +128,22 @@ extension QMPClient {
     }
 
     private func migrate(from uri: String, within limit: Duration) async throws {
+        try await setCapabilities(["events"], to: true)
         try await execute("migrate-incoming", .object(["uri": .string(uri)]), within: limit)
         try await withDeadline(limit, "loading the VM's memory into QEMU") { try await self.awaitMigration() }
     }
 
-    /// Waits until a migration has ended; the caller has the deadline.
+    /// Waits until a migration has completed. It needs the capability `events`, and the caller has the deadline.
     func awaitMigration() async throws {
-        var pause = Duration.milliseconds(1)
-        while true {
-            switch Migration(try await execute("query-migrate")) {
-            case .completed: return
-            case .failed(let why): throw CoveyError(.failure, "QEMU could not transfer the VM's memory: \(why)")
-            case .under: break
-            }
-            // QEMU says only on request how far it is: often at first, since a small guest is done within milliseconds.
-            try await Task.sleep(for: pause)
-            pause = min(pause * 2, .milliseconds(50))
-        }
+        try await wait { try await migration()["status"]?.text == "completed" ? () : nil }
+    }
+
+    /// The state of the migration. Errors: ``ErrorCode/failure`` if it has failed. Source: QEMU, qapi/migration.json.
+    func migration() async throws -> JSONValue {
+        let state = try await execute("query-migrate", within: .seconds(30))
+        guard ["failed", "cancelled"].contains(state["status"]?.text) else { return state }
+        throw CoveyError(
+            .failure, "QEMU could not transfer the VM's memory: \(state["error-desc"]?.text ?? "it reported no reason")"
+        )
     }
 }

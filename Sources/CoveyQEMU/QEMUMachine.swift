@@ -12,14 +12,19 @@ package final class QEMUMachine: PausableVMM {
 
     let client: QMPClient
     let pool: BlockingPool
+    let reactor: Reactor
     private let watch: ExitWatch
     private let pump: Task<Void, Never>
 
     /// Takes over a connection. `first` is what the reader of ``events`` is told before anything else.
-    init(handle: MachineHandle, client: QMPClient, watch: ExitWatch, pool: BlockingPool, first: VMMEvent? = nil) {
+    init(
+        handle: MachineHandle, client: QMPClient, watch: ExitWatch, pool: BlockingPool, reactor: Reactor,
+        first: VMMEvent? = nil
+    ) {
         self.handle = handle
         self.client = client
         self.pool = pool
+        self.reactor = reactor
         self.watch = watch
         let (events, sink) = AsyncStream.makeStream(of: VMMEvent.self, bufferingPolicy: .bufferingNewest(64))
         self.events = events

@@ -18,6 +18,7 @@ final class QMPClient: Sendable {
         var greeting: String?
         var waiting: [Int64: CheckedContinuation<JSONValue, any Error>] = [:]
         var end: CoveyError?
+        var stoppedAt: ContinuousClock.Instant?
     }
 
     private struct Line: Sendable {
@@ -30,6 +31,7 @@ final class QMPClient: Sendable {
 
     private let stream: ByteStream
     private let state = Mutex(State())
+    private let activity = Signal()
     private let outgoing: AsyncStream<Line>.Continuation
 
     /// What happened, until the connection ends. At most 256 wait to be read; then the oldest are lost.
@@ -113,6 +115,31 @@ final class QMPClient: Sendable {
         }
     }
 
+    /// When QEMU last said that the vCPUs have stopped.
+    var stoppedAt: ContinuousClock.Instant? { state.withLock { $0.stoppedAt } }
+
+    /// The items of a response that is an array.
+    func list(_ command: String, _ arguments: JSONValue? = nil) async throws -> [JSONValue] {
+        if case .array(let items) = try await execute(command, arguments) { items } else { [] }
+    }
+
+    /// Calls `check` now and after each event, until it returns a value. The caller has the deadline.
+    func wait<T>(until check: () async throws -> T?) async throws -> T {
+        var changes = activity.subscribe().makeAsyncIterator()
+        // Progress has no events.
+        let timer = Task { [activity] in
+            while true {
+                try await Task.sleep(for: .milliseconds(200))
+                activity.notify()
+            }
+        }
+        defer { timer.cancel() }
+        repeat {
+            if let value = try await check() { return value }
+        } while await changes.next() != nil
+        throw CancellationError()
+    }
+
     private func answer(_ id: Int64, sending line: Line?) async throws -> JSONValue {
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
@@ -144,7 +171,10 @@ final class QMPClient: Sendable {
         case .failure(let id, let kind, let text):
             let waiting = state.withLock { $0.waiting.removeValue(forKey: id) }
             waiting?.resume(throwing: QMPFailure(kind: kind, text: text))
-        case .event(let name, let data): eventSink.yield(QMPEvent(name: name, data: data))
+        case .event(let name, let data):
+            if name == "STOP" { state.withLock { $0.stoppedAt = .now } }
+            eventSink.yield(QMPEvent(name: name, data: data))
+            activity.notify()
         case .other: break
         }
     }

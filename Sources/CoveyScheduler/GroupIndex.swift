@@ -107,7 +107,3 @@ struct GroupRules {
         if rule.required { required.append((Violation(rule: rule, spreads: spreads), domainOf, counts)) }
     }
 }
-
-extension Placement {
-    fileprivate var groups: [String] { Set((spread + colocate).map(\.group)).sorted() }
-}

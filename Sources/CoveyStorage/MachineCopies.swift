@@ -30,6 +30,40 @@ package enum CopyPart: Hashable, Sendable {
 /// Takes the parts of a copy, in order.
 package typealias CopySink = @Sendable (CopyPart) async throws -> Void
 
+/// A message of a live migration. All but `relayed` and `alive` come in this order.
+package enum LivePart: Hashable, Sendable {
+    /// From the source: the VM's files, with its writable disks empty. After `running`, its logs.
+    case copy(CopyPart)
+    /// From the source: the serial numbers of the writable disks.
+    case disks([String])
+    /// From the target: its VMM waits.
+    case ready
+    /// What one VMM says to the other.
+    case relayed(channel: Int, [UInt8])
+    /// From the source: its VMM has stopped, and has sent everything.
+    case sent
+    /// From the target: it has the VM.
+    case running
+    /// The sender is still there.
+    case alive
+}
+
+/// One end of a live migration's connection.
+package struct LiveLink: Sendable {
+    /// Several tasks may send at a time.
+    package let send: @Sendable (LivePart) async throws -> Void
+    /// Nil at the end. One task reads.
+    package let next: @Sendable () async throws -> LivePart?
+
+    /// Puts the parts together.
+    package init(
+        send: @escaping @Sendable (LivePart) async throws -> Void,
+        next: @escaping @Sendable () async throws -> LivePart?
+    ) {
+        (self.send, self.next) = (send, next)
+    }
+}
+
 /// The other nodes of a cluster, as targets for VMs.
 package protocol MachinePeers: Sendable {
     /// The best other node for a VM, or `preferred` if that can run it. Errors: ``ErrorCode/exhausted`` if none can.
@@ -42,6 +76,11 @@ package protocol MachinePeers: Sendable {
     func send(
         _ header: CopyHeader, to node: NodeID, _ produce: @escaping @Sendable (CopySink) async throws -> Void
     ) async throws
+
+    /// Calls ``MachineReceiver/takeOver(_:from:over:)`` on a node, and runs `body` with this end of the connection.
+    func migrate<T: Sendable>(
+        _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
+    ) async throws -> T
 }
 
 /// A node, as the target of other nodes' VMs.
@@ -54,4 +93,7 @@ package protocol MachineReceiver: Sendable {
 
     /// Stores a copy, wholly or not at all. Errors: ``ErrorCode/conflict`` if its base or its sender is out of date.
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws
+
+    /// Receives a running VM, binds it to this node and resumes it. After an error the store says who has the VM.
+    func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) async throws
 }

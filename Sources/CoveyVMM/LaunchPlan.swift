@@ -84,6 +84,10 @@ package struct LaunchPlan: Hashable, Sendable {
     package var slots: Int
     /// Whether it has a device by which its guest says what it does not use, which the host takes back.
     package var givesMemoryBack = false
+    /// What the guest gets in addition to ``memory``.
+    package var memoryPadding = ByteCount(0)
+    /// Whether the guest comes from another VMM: ``MigratingVMM/beginReceiving(_:)``.
+    package var awaitsMigration = false
 
     /// Makes a plan.
     package init(

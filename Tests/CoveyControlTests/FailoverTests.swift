@@ -42,12 +42,13 @@ private struct Fixture {
     /// A running VM; `isFenced` says whether its node has put it under the guard's deadline.
     @discardableResult
     func run(
-        _ name: String, on node: Int, isFenced: Bool = true, _ change: (inout Placement) -> Void = { _ in }
+        _ name: String, on node: Int, isFenced: Bool = true, image: ImageID? = nil,
+        _ change: (inout Placement) -> Void = { _ in }
     ) async throws -> MachineID {
         var (spec, placement) = (MachineSpec(image: "busybox"), Placement())
         placement.onPartition = .stop
         change(&placement)
-        spec.placement = placement
+        (spec.placement, spec.imageID) = (placement, image)
         let id = try await repositories.machines.create(
             .standard, name: name, spec: spec, node: nodeID(node), requestID: name
         ).machine.metadata.id
@@ -135,6 +136,26 @@ private struct Fixture {
         #expect(try await braked.repositories.fencing.marks().count == 3)
     }
 
+    @Test("a VM whose image is only on its lost node waits for that node")
+    func soleCopy() async throws {
+        var fixture = try await Fixture()
+        let image = try await fixture.repositories.images.create(
+            .standard, name: "own",
+            spec: ImageSpec(source: .upload(name: "own.tar", token: "t", choices: ImageChoices())), node: nodeID(3),
+            requestID: "image"
+        ).0.metadata.id
+        try await fixture.repositories.images.updateStatus(image) { $0.node = nodeID(3) }
+        let (alone, copied) = (
+            try await fixture.run("alone", on: 3, image: image), try await fixture.run("copied", on: 3, image: image)
+        )
+        try await fixture.repositories.machines.updateStatus(copied) { $0.standby = nodeID(2) }
+        try await fixture.silence(3)
+        try await fixture.pass(seconds: 20)
+        #expect(try await fixture.node(of: copied) != 3)
+        let status = try await fixture.repositories.machines.get(alone).status
+        #expect(status.node == nodeID(3) && status.conditions.contains { $0.message.hasSuffix("have its image") })
+    }
+
     @Test("a feature is off while any node lacks it, silent or not; once it is on, such a node cannot join")
     func rollingUpgrade() async throws {
         let fixture = try await Fixture()
@@ -150,7 +171,7 @@ private struct Fixture {
         try await nodes.require(.failover)
         let members = try await nodes.list().items
         let refusal = #expect(throws: CoveyError.self) { try ClusterFeature.admit(old, to: members) }
-        #expect(refusal?.message.hasSuffix("ca-rotation, failover") == true)
+        #expect(refusal?.message.hasSuffix("ca-rotation, failover, live-migration") == true)
     }
 
     @Test("a replicated VM goes to its replica's node; without a replica, or against a required rule, it waits")

@@ -9,97 +9,6 @@ import Testing
 
 @testable import CoveyNode
 
-/// Calls the other rig's agent directly.
-private struct DirectPeers: MachinePeers {
-    let from: NodeID
-    let other: Rig
-
-    private var receiver: any MachineReceiver {
-        get throws {
-            guard let agent = other.current else { throw CoveyError(.unavailable, "the other node is down") }
-            return agent.receiver
-        }
-    }
-
-    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) -> NodeID { other.node }
-
-    func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
-        try await receiver.prepare(for: machine, restoring: run)
-    }
-
-    func send(_ header: CopyHeader, to node: NodeID, _ produce: @Sendable (CopySink) async throws -> Void) async throws
-    {
-        let (stream, sink) = AsyncStream<CopyPart>.makeStream()
-        try await produce { sink.yield($0) }
-        sink.yield(.end)
-        sink.finish()
-        var parts = stream.makeAsyncIterator()
-        do { try await receiver.receive(header, from: from) { await parts.next() } } catch is FaultInjected {
-            throw CoveyError(.unavailable, "the other node has died")
-        }
-    }
-}
-
-/// Two nodes, and on the first a running VM with a volume.
-private struct Pair: Sendable {
-    let a: Rig
-    let b: Rig
-    let id: MachineID
-    let volume: VolumeID
-
-    static func with(
-        faults: FaultPoints = FaultPoints(), _ change: @escaping @Sendable (inout MachineSpec) -> Void = { _ in },
-        _ body: @escaping @Sendable (Pair) async throws -> Void
-    ) async throws {
-        try await Rig.with { a in
-            let b = try Rig(besides: a)
-            for (rig, name) in [(a, "a"), (b, "b")] {
-                try await a.repositories.nodes.register(.simulated(name, id: rig.node))
-            }
-            do {
-                try a.start(faults: faults, peers: DirectPeers(from: a.node, other: b))
-                try b.start(faults: faults, peers: DirectPeers(from: b.node, other: a))
-                let made = try await a.repositories.volumes.create(
-                    .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: a.node, requestID: "data")
-                _ = try await a.wait(made.operation)
-                let volume = made.volume.metadata.id
-                let (machine, created) = try await a.create("web") {
-                    $0.volumes = [VolumeMount(volume: "data", volumeID: volume, path: "/data")]
-                    change(&$0)
-                }
-                _ = try await a.wait(created)
-                try writeFileAtomically(a.layout.disk(machine.metadata.id), Array("written".utf8))
-                try await body(Pair(a: a, b: b, id: machine.metadata.id, volume: volume))
-            } catch {
-                await b.kill()
-                throw error
-            }
-            await b.kill()
-        }
-    }
-
-    func restartAgents() async throws {
-        for rig in [a, b] { await rig.kill() }
-        try b.start(peers: DirectPeers(from: b.node, other: a))
-        try a.start(peers: DirectPeers(from: a.node, other: b))
-    }
-
-    func migrate(to target: Rig, keepsMemory: Bool = true) async throws -> CoveyModel.Operation {
-        let request = MigrationRequest(id, to: target.node, keepsMemory: keepsMemory)
-        return try #require(try await a.want(id, .migrateMachine) { $0.migration = request })
-    }
-
-    /// Expects the VM to run once, on a node that has its data.
-    func expectIntact(on rig: Rig, boots: Int = 1) async throws {
-        try await a.wait(id, "it runs") { $0?.status.phase == .running && $0?.status.node == rig.node }
-        #expect(try readText(rig.layout.disk(id)) == "written")
-        #expect(try readFile("\(rig.folder)/volumes/\(volume)").starts(with: "ext4".utf8))
-        #expect(try await a.repositories.volumes.get(volume).status.node == rig.node)
-        #expect(a.host.living(id).count == 1 && a.host.violations() == [])
-        #expect(a.host.ledger.count { if case .booted(id, _) = $0 { true } else { false } } == boots)
-    }
-}
-
 @Suite(.timeLimit(.minutes(10))) struct MigrationTests {
     @Test("a VM moves with its disk, volume and memory, leaves nothing, and moves back cold")
     func thereAndBack() async throws {
@@ -109,7 +18,7 @@ private struct Pair: Sendable {
             try await pair.a.eventually("the source is clean") {
                 try listFolder("\(pair.a.folder)/volumes").isEmpty && !fileExists(pair.a.layout.folder(pair.id))
             }
-            #expect(try await pair.a.wait(pair.migrate(to: pair.a, keepsMemory: false)).status.state == .succeeded)
+            #expect(try await pair.a.wait(pair.migrate(to: pair.a, .cold)).status.state == .succeeded)
             try await pair.expectIntact(on: pair.a, boots: 2)
             for rig in [pair.a, pair.b] { #expect(try listFolder(rig.layout.copies) == []) }
         }
@@ -175,7 +84,7 @@ private struct Pair: Sendable {
     @Test("a replica takes changes wholly or not at all, only on its base and from its VM's node, until it is unneeded")
     func replica() async throws {
         try await Pair.with { pair in
-            let incoming = try #require(pair.b.current?.receiver as? IncomingCopies)
+            let incoming = try #require(pair.b.current?.copies)
             func send(_ id: String, on base: String?, from node: NodeID, _ parts: [CopyPart]) async throws {
                 var rest = parts[...]
                 let header = CopyHeader(machine: pair.id, id: id, base: base, imageDigest: "")

@@ -5,19 +5,25 @@ import CoveyTesting
 import Synchronization
 import Testing
 
-/// A store that records the prefixes that are watched.
+/// A store that records the keys that its listings and watches return.
 private final class WatchedStore: Store {
     let base: any Store
-    let prefixes = Mutex<Set<String>>([])
+    let received = Mutex<[String]>([])
 
     init(_ base: any Store) { self.base = base }
 
     func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        prefixes.withLock { _ = $0.insert(prefix.text) }
-        return try await base.watch(prefix, from: revision)
+        let stream = try await base.watch(prefix, from: revision)
+        return WatchStream {
+            let answer = try await stream.makeAsyncIterator().next()
+            if case .changes(let batch)? = answer { self.received.withLock { $0 += batch.events.map(\.key.text) } }
+            return answer
+        }
     }
     func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
-        try await base.range(prefix, from: from, limit: limit, at: revision)
+        let page = try await base.range(prefix, from: from, limit: limit, at: revision)
+        received.withLock { $0 += page.entries.map(\.key.text) }
+        return page
     }
     func transact(_ transaction: Transaction) async throws -> TransactionResult { try await base.transact(transaction) }
     func currentRevision() async throws -> Revision { try await base.currentRevision() }
@@ -30,7 +36,7 @@ private final class WatchedStore: Store {
 }
 
 @Suite(.timeLimit(.minutes(10))) struct WatchScopeTests {
-    @Test("a node of a cluster watches no key of other nodes' VMs, volumes and operations", arguments: [10, 100])
+    @Test("a node of a cluster receives no key of other nodes' VMs, volumes and operations", arguments: [10, 100])
     func scope(nodes: Int) async throws {
         try await Rig.with { rig in
             try await rig.repositories.nodes.formCluster(id: "test")
@@ -57,9 +63,13 @@ private final class WatchedStore: Store {
             let theirs = try await keys().subtracting(before).filter { key in
                 ![own.description, rig.node.description].contains { key.contains($0) }
             }
-            let watched = store.prefixes.withLock { $0 }
-            #expect(theirs.count > 10 * nodes && watched.contains("node/\(rig.node)/vm/"))
-            #expect(watched.filter { prefix in theirs.contains { $0.hasPrefix(prefix) } } == [])
+            let (second, created) = try await rig.create("second")
+            _ = try await rig.wait(created)
+            let deleted = try await rig.want(second.metadata.id, .deleteMachine) { $0.deleting = true }
+            _ = try await rig.wait(try #require(deleted))
+            let received = store.received.withLock { $0 }
+            #expect(theirs.count > 10 * nodes && received.contains("node/\(rig.node)/vm/\(second.metadata.id)"))
+            #expect(received.filter(theirs.contains) == [])
         }
     }
 }

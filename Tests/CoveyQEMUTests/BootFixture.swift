@@ -76,6 +76,15 @@ struct BootFixture: Sendable {
             echo "covey: writing"
             busybox dd if=/dev/zero of=/dev/vda bs=65536 count=64 oflag=direct 2>&1
             echo "covey: written" ;;
+        churn)
+            load virtio_ring virtio virtio_mmio virtio_blk
+            until [ -e /dev/vda ]; do busybox usleep 10000; done
+            while :; do busybox dd if=/dev/urandom of=/churn bs=4096 count=512 conv=notrunc 2>/dev/null; done &
+            echo "covey: writing"
+            while :; do
+                busybox dd if=/churn of=/dev/vda bs=65536 count=2 seek=$((RANDOM % 100)) oflag=direct 2>/dev/null
+                echo "covey: wrote"
+            done ;;
         plug)
             load virtio_ring virtio virtio_blk virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci
             echo "covey: waiting"

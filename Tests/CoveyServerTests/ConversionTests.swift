@@ -92,6 +92,7 @@ import Testing
         status.shape = MachineShape(spec)
         status.shape?.slots = ["", "x"]
         status.shape?.givesMemoryBack = true
+        status.shape?.padsMemory = true
         status.copiedFrom = ids.next()
         status.needsIdentity = true
         status.lastActivity = Timestamp(milliseconds: 3)

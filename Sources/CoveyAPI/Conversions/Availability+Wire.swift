@@ -14,6 +14,7 @@ extension MigrationMode: WireEnumeration {
     package var wire: Covey_V1_MigrationMode {
         switch self {
         case .auto: .auto
+        case .live: .live
         case .suspend: .suspend
         case .cold: .cold
         }

@@ -53,7 +53,7 @@ extension Covey_V1_MachineShape {
         if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
         environment = model.environment
         slots = model.slots ?? []
-        givesMemoryBack = model.givesMemoryBack
+        (givesMemoryBack, padsMemory) = (model.givesMemoryBack, model.padsMemory)
     }
 }
 
@@ -65,7 +65,7 @@ extension MachineShape {
             disk: message.hasDiskBytes ? ByteCount(message.diskBytes) : nil,
             diskLimit: message.hasDiskLimit ? TrafficLimit(message.diskLimit) : nil, environment: message.environment,
             slots: message.slots.isEmpty ? nil : message.slots)
-        givesMemoryBack = message.givesMemoryBack
+        (givesMemoryBack, padsMemory) = (message.givesMemoryBack, message.padsMemory)
     }
 }
 

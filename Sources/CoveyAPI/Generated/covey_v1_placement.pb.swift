@@ -76,6 +76,9 @@ package nonisolated enum Covey_V1_MigrationMode: SwiftProtobuf.Enum, Swift.CaseI
 
   /// The VM is shut down, and boots on the other node.
   case cold // = 3
+
+  /// The disks and the memory are copied while the VM runs.
+  case live // = 4
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -88,6 +91,7 @@ package nonisolated enum Covey_V1_MigrationMode: SwiftProtobuf.Enum, Swift.CaseI
     case 1: self = .auto
     case 2: self = .suspend
     case 3: self = .cold
+    case 4: self = .live
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -98,6 +102,7 @@ package nonisolated enum Covey_V1_MigrationMode: SwiftProtobuf.Enum, Swift.CaseI
     case .auto: return 1
     case .suspend: return 2
     case .cold: return 3
+    case .live: return 4
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -108,6 +113,7 @@ package nonisolated enum Covey_V1_MigrationMode: SwiftProtobuf.Enum, Swift.CaseI
     .auto,
     .suspend,
     .cold,
+    .live,
   ]
 
 }
@@ -307,7 +313,7 @@ nonisolated extension Covey_V1_PartitionPolicy: SwiftProtobuf._ProtoNameProvidin
 }
 
 nonisolated extension Covey_V1_MigrationMode: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0MIGRATION_MODE_UNSPECIFIED\0\u{1}MIGRATION_MODE_AUTO\0\u{1}MIGRATION_MODE_SUSPEND\0\u{1}MIGRATION_MODE_COLD\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0MIGRATION_MODE_UNSPECIFIED\0\u{1}MIGRATION_MODE_AUTO\0\u{1}MIGRATION_MODE_SUSPEND\0\u{1}MIGRATION_MODE_COLD\0\u{1}MIGRATION_MODE_LIVE\0")
 }
 
 nonisolated extension Covey_V1_PlacementStrategy: SwiftProtobuf._ProtoNameProviding {

@@ -1335,6 +1335,9 @@ package nonisolated struct Covey_V1_MachineShape: Sendable {
   /// Whether the guest returns free memory to the host.
   package var givesMemoryBack: Bool = false
 
+  /// Whether the memory of an emulated guest has the padding that live migration needs.
+  package var padsMemory: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2528,31 +2531,47 @@ package nonisolated struct Covey_V1_MigrateVirtualMachineRequest: Sendable {
   fileprivate var _node: String? = nil
 }
 
-package nonisolated struct Covey_V1_MigrateVirtualMachineResponse: Sendable {
+package nonisolated struct Covey_V1_MigrateVirtualMachineResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var mutation: Covey_V1_VirtualMachineMutation {
-    get {_mutation ?? Covey_V1_VirtualMachineMutation()}
-    set {_mutation = newValue}
+    get {_storage._mutation ?? Covey_V1_VirtualMachineMutation()}
+    set {_uniqueStorage()._mutation = newValue}
   }
   /// Returns true if `mutation` has been explicitly set.
-  package var hasMutation: Bool {self._mutation != nil}
+  package var hasMutation: Bool {_storage._mutation != nil}
   /// Clears the value of `mutation`. Subsequent reads from it will return its default value.
-  package mutating func clearMutation() {self._mutation = nil}
+  package mutating func clearMutation() {_uniqueStorage()._mutation = nil}
 
   /// The target's name.
-  package var node: String = String()
+  package var node: String {
+    get {_storage._node}
+    set {_uniqueStorage()._node = newValue}
+  }
 
-  /// The mode that is used: suspend or cold.
-  package var mode: Covey_V1_MigrationMode = .unspecified
+  /// The mode that is used: live, suspend or cold.
+  package var mode: Covey_V1_MigrationMode {
+    get {_storage._mode}
+    set {_uniqueStorage()._mode = newValue}
+  }
+
+  /// Why auto did not choose live for a running VM.
+  package var notLive: String {
+    get {_storage._notLive ?? String()}
+    set {_uniqueStorage()._notLive = newValue}
+  }
+  /// Returns true if `notLive` has been explicitly set.
+  package var hasNotLive: Bool {_storage._notLive != nil}
+  /// Clears the value of `notLive`. Subsequent reads from it will return its default value.
+  package mutating func clearNotLive() {_uniqueStorage()._notLive = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _mutation: Covey_V1_VirtualMachineMutation? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
@@ -4902,7 +4921,7 @@ nonisolated extension Covey_V1_MachineSource: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_MachineShape: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineShape"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{3}disk_limit\0\u{1}environment\0\u{2}M\u{3}slots\0\u{4}D\u{2}gives_memory_back\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{3}disk_limit\0\u{1}environment\0\u{2}M\u{3}slots\0\u{4}D\u{2}gives_memory_back\0\u{3}pads_memory\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4917,6 +4936,7 @@ nonisolated extension Covey_V1_MachineShape: SwiftProtobuf.Message, SwiftProtobu
       case 5: try { try decoder.decodeSingularStringField(value: &self.environment) }()
       case 210: try { try decoder.decodeRepeatedStringField(value: &self.slots) }()
       case 342: try { try decoder.decodeSingularBoolField(value: &self.givesMemoryBack) }()
+      case 343: try { try decoder.decodeSingularBoolField(value: &self.padsMemory) }()
       default: break
       }
     }
@@ -4948,6 +4968,9 @@ nonisolated extension Covey_V1_MachineShape: SwiftProtobuf.Message, SwiftProtobu
     if self.givesMemoryBack != false {
       try visitor.visitSingularBoolField(value: self.givesMemoryBack, fieldNumber: 342)
     }
+    if self.padsMemory != false {
+      try visitor.visitSingularBoolField(value: self.padsMemory, fieldNumber: 343)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4959,6 +4982,7 @@ nonisolated extension Covey_V1_MachineShape: SwiftProtobuf.Message, SwiftProtobu
     if lhs.environment != rhs.environment {return false}
     if lhs.slots != rhs.slots {return false}
     if lhs.givesMemoryBack != rhs.givesMemoryBack {return false}
+    if lhs.padsMemory != rhs.padsMemory {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6574,43 +6598,90 @@ nonisolated extension Covey_V1_MigrateVirtualMachineRequest: SwiftProtobuf.Messa
 
 nonisolated extension Covey_V1_MigrateVirtualMachineResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MigrateVirtualMachineResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mutation\0\u{1}node\0\u{1}mode\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}mutation\0\u{1}node\0\u{1}mode\0\u{3}not_live\0")
+
+  fileprivate class _StorageClass {
+    var _mutation: Covey_V1_VirtualMachineMutation? = nil
+    var _node: String = String()
+    var _mode: Covey_V1_MigrationMode = .unspecified
+    var _notLive: String? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _mutation = source._mutation
+      _node = source._node
+      _mode = source._mode
+      _notLive = source._notLive
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._mutation) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.node) }()
-      case 3: try { try decoder.decodeSingularEnumField(value: &self.mode) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._mutation) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
+        case 3: try { try decoder.decodeSingularEnumField(value: &_storage._mode) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._notLive) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._mutation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.node.isEmpty {
-      try visitor.visitSingularStringField(value: self.node, fieldNumber: 2)
-    }
-    if self.mode != .unspecified {
-      try visitor.visitSingularEnumField(value: self.mode, fieldNumber: 3)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._mutation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if !_storage._node.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._node, fieldNumber: 2)
+      }
+      if _storage._mode != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._mode, fieldNumber: 3)
+      }
+      try { if let v = _storage._notLive {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_MigrateVirtualMachineResponse, rhs: Covey_V1_MigrateVirtualMachineResponse) -> Bool {
-    if lhs._mutation != rhs._mutation {return false}
-    if lhs.node != rhs.node {return false}
-    if lhs.mode != rhs.mode {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._mutation != rhs_storage._mutation {return false}
+        if _storage._node != rhs_storage._node {return false}
+        if _storage._mode != rhs_storage._mode {return false}
+        if _storage._notLive != rhs_storage._notLive {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

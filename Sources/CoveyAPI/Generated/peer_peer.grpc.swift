@@ -879,13 +879,27 @@ package enum Covey_Peer_Peers: Sendable {
                 type: .clientStreaming
             )
         }
+        /// Namespace for "MigrateLive" metadata.
+        package enum MigrateLive: Sendable {
+            /// Request type for "MigrateLive".
+            package typealias Input = Covey_Peer_LivePart
+            /// Response type for "MigrateLive".
+            package typealias Output = Covey_Peer_LivePart
+            /// Descriptor for "MigrateLive".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "MigrateLive",
+                type: .bidirectionalStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.peer.Peers" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetCAKey.descriptor,
             ListFiles.descriptor,
             ReadFile.descriptor,
             PrepareMachine.descriptor,
-            PutCopy.descriptor
+            PutCopy.descriptor,
+            MigrateLive.descriptor
         ]
     }
 }
@@ -1005,6 +1019,24 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_PutCopyResponse>
+
+        /// Handle the "MigrateLive" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes over a running VM. The first part is the header of its copy.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_LivePart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_LivePart` messages.
+        func migrateLive(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_LivePart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_LivePart>
     }
 
     /// Service protocol for the "covey.peer.Peers" service.
@@ -1108,6 +1140,24 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_CopyPart>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_Peer_PutCopyResponse>
+
+        /// Handle the "MigrateLive" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes over a running VM. The first part is the header of its copy.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_LivePart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_LivePart` messages.
+        func migrateLive(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_LivePart>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_LivePart>
     }
 
     /// Simple service protocol for the "covey.peer.Peers" service.
@@ -1210,6 +1260,25 @@ extension Covey_Peer_Peers {
             request: GRPCCore.RPCAsyncSequence<Covey_Peer_CopyPart, any Swift.Error>,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_Peer_PutCopyResponse
+
+        /// Handle the "MigrateLive" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes over a running VM. The first part is the header of its copy.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Covey_Peer_LivePart` messages.
+        ///   - response: A response stream of `Covey_Peer_LivePart` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func migrateLive(
+            request: GRPCCore.RPCAsyncSequence<Covey_Peer_LivePart, any Swift.Error>,
+            response: GRPCCore.RPCWriter<Covey_Peer_LivePart>,
+            context: GRPCCore.ServerContext
+        ) async throws
     }
 }
 
@@ -1267,6 +1336,17 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_PutCopyResponse>(),
             handler: { request, context in
                 try await self.putCopy(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.MigrateLive.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_LivePart>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_LivePart>(),
+            handler: { request, context in
+                try await self.migrateLive(
                     request: request,
                     context: context
                 )
@@ -1405,6 +1485,23 @@ extension Covey_Peer_Peers.SimpleServiceProtocol {
             metadata: [:]
         )
     }
+
+    package func migrateLive(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_LivePart>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_LivePart> {
+        return GRPCCore.StreamingServerResponse<Covey_Peer_LivePart>(
+            metadata: [:],
+            producer: { writer in
+                try await self.migrateLive(
+                    request: request.messages,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
 }
 
 // MARK: covey.peer.Peers (client)
@@ -1533,6 +1630,29 @@ extension Covey_Peer_Peers {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_PutCopyResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_PutCopyResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "MigrateLive" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes over a running VM. The first part is the header of its copy.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_Peer_LivePart` messages.
+        ///   - serializer: A serializer for `Covey_Peer_LivePart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_LivePart` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func migrateLive<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_Peer_LivePart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_LivePart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_LivePart>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_LivePart>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1723,6 +1843,38 @@ extension Covey_Peer_Peers {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "MigrateLive" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes over a running VM. The first part is the header of its copy.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_Peer_LivePart` messages.
+        ///   - serializer: A serializer for `Covey_Peer_LivePart` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_LivePart` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func migrateLive<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_Peer_LivePart>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_LivePart>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_LivePart>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_LivePart>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.bidirectionalStreaming(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.MigrateLive.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1867,6 +2019,33 @@ extension Covey_Peer_Peers.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_CopyPart>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_PutCopyResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "MigrateLive" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Takes over a running VM. The first part is the header of its copy.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Covey_Peer_LivePart` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func migrateLive<Result>(
+        request: GRPCCore.StreamingClientRequest<Covey_Peer_LivePart>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_LivePart>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.migrateLive(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_LivePart>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_LivePart>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2034,6 +2213,38 @@ extension Covey_Peer_Peers.ClientProtocol {
             producer: producer
         )
         return try await self.putCopy(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "MigrateLive" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Takes over a running VM. The first part is the header of its copy.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func migrateLive<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Covey_Peer_LivePart>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_Peer_LivePart>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Covey_Peer_LivePart>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.migrateLive(
             request: request,
             options: options,
             onResponse: handleResponse

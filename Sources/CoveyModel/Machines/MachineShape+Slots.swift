@@ -3,7 +3,7 @@ extension MachineShape {
     /// are in them, so that they can be taken away again.
     package init(_ spec: MachineSpec, slots count: Int) {
         self.init(spec)
-        givesMemoryBack = true
+        (givesMemoryBack, padsMemory) = (true, true)
         guard count > 0 else { return }
         let ids = spec.volumes.filter { !$0.leaving }.compactMap { $0.volumeID?.description }.prefix(count)
         slots = Array(ids) + Array(repeating: "", count: count - ids.count)

@@ -15,6 +15,8 @@ package struct MachineShape: Hashable, Codable, Sendable {
     package var slots: [String]?
     /// Whether its guest has a device by which it gives back memory that it does not use; older programs started none.
     @FalseWhenAbsent package var givesMemoryBack: Bool = false
+    /// Whether it has ``memoryPadding(under:)``; older programs added none.
+    @FalseWhenAbsent package var padsMemory: Bool = false
 
     /// What a run has that begins with a spec.
     package init(_ spec: MachineSpec) {
@@ -36,6 +38,13 @@ package struct MachineShape: Hashable, Codable, Sendable {
         self.diskLimit = diskLimit
         self.environment = environment
         self.slots = slots
+    }
+
+    /// What the VMM gets in addition to ``memory``.
+    ///
+    /// If an emulated guest's memory is a multiple of 256 KiB, QEMU 7.2 misses some of its writes in a live migration.
+    package func memoryPadding(under accelerator: Accelerator) -> ByteCount {
+        ByteCount(padsMemory && accelerator == .tcg ? 8192 : 0)
     }
 
     /// FNV-1a over sorted names and values: 16 hex digits.

@@ -236,6 +236,8 @@ package struct MachineStatus: Hashable, Codable, Sendable {
     package var diskLayers: Int?
     /// The copy of its disks that a failover starts from.
     package var replica: ReplicaStatus?
+    /// Another node that has the image and the kernel of this HA VM.
+    package var standby: NodeID?
     /// How the last migration ended.
     package var migrated: MigrationOutcome?
     /// Its latest change of node; nil if it is on its first.

@@ -3,6 +3,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case caRotation = "ca-rotation"
     case failover
     case migration
+    case liveMigration = "live-migration"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -2,6 +2,8 @@
 package enum MigrationMode: String, Codable, Sendable, CaseIterable {
     /// The least disruptive mode that the VM supports.
     case auto
+    /// Its disks and memory are copied while it runs, and it pauses only for the last changes.
+    case live
     /// Its memory is saved, transferred and restored.
     case suspend
     /// It is shut down, and boots on the other node.
@@ -18,13 +20,18 @@ package struct MigrationRequest: Hashable, Codable, Sendable {
     package var target: NodeID
     /// Whether a running VM keeps its memory.
     package var keepsMemory: Bool
+    /// Whether a running VM is copied while it runs.
+    @FalseWhenAbsent package var isLive: Bool = false
 
-    /// Creates a request with a random id.
-    package init(_ machine: MachineID, to target: NodeID, keepsMemory: Bool) {
-        id = String(UInt64.random(in: .min ... .max), radix: 16)
+    /// Creates a request.
+    package init(
+        _ machine: MachineID, to target: NodeID, mode: MigrationMode, id: UInt64 = .random(in: .min ... .max)
+    ) {
+        self.id = String(id, radix: 16)
         self.machine = machine
         self.target = target
-        self.keepsMemory = keepsMemory
+        keepsMemory = mode != .cold
+        isLive = mode == .live
     }
 }
 
@@ -52,13 +59,16 @@ package struct MachineMove: Hashable, Codable, Sendable {
     package var hasCopy: Bool
     /// The volumes that moved with it.
     package var volumes: [VolumeID]
+    /// The run that took over from the one before it; nil unless the move was live.
+    package var run: Int64?
 
-    /// Creates a move.
-    package init(number: Int64, at: Timestamp, hasCopy: Bool, volumes: [VolumeID]) {
-        self.number = number
+    /// The next move of a VM.
+    package init(of machine: VirtualMachine, at: Timestamp, hasCopy: Bool, run: Int64? = nil) {
+        number = (machine.status.move?.number ?? 0) + 1
         self.at = at
         self.hasCopy = hasCopy
-        self.volumes = volumes
+        volumes = machine.spec.volumeIDs
+        self.run = run
     }
 }
 
@@ -83,6 +93,17 @@ extension VirtualMachine {
     /// The migration that has been requested and has not ended.
     package var pendingMigration: MigrationRequest? {
         spec.migration.flatMap { $0.machine == metadata.id && $0.id != status.migrated?.id ? $0 : nil }
+    }
+
+    /// Why it cannot be migrated live; nil if it can.
+    package var obstacleToLiveMigration: String? {
+        if status.phase != .running || spec.wanted != .running { return "it is not running" }
+        if let driver = status.driver, driver != .qemu { return "the \(driver.rawValue) driver cannot do that" }
+        if status.needsIdentity { return "it is a copy that is still starting" }
+        if status.accel == .tcg, status.shape?.padsMemory != true {
+            return "it is emulated, and was booted by an older version"
+        }
+        return nil
     }
 
     /// Errors: ``ErrorCode/conflict`` if its own state keeps it on its node.

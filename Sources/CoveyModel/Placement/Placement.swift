@@ -34,6 +34,9 @@ package struct Placement: Hashable, Codable, Sendable {
     /// These options; nil if they change nothing.
     package var unlessDefault: Placement? { self == Placement() ? nil : self }
 
+    /// The groups that the VM is a member of.
+    package var groups: [String] { Set((spread + colocate).map(\.group)).sorted() }
+
     /// What a clone, fork or snapshot inherits. A copy is created where its source is, so it has no node constraints.
     package var inherited: Placement? {
         var copy = Placement()

@@ -27,6 +27,7 @@ package final class NodeAgent: Sendable {
     private let snapshots: SnapshotController
     private let pools: PoolController
     private let quarantine: Quarantine
+    private let incoming: IncomingMachines
     private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
     private let workers = Mutex<[MachineID: MachineAccess]>([:])
     private let unreadable = Mutex<[SetAside]>([])
@@ -40,6 +41,7 @@ package final class NodeAgent: Sendable {
         services = NodeServices(host)
         node = services.node
         repositories = host.repositories
+        incoming = IncomingMachines(services)
         artifacts = ArtifactController(
             node, repositories: repositories, images: host.images, kernels: host.kernels, local: services.artifacts,
             builder: services.builder, spool: services.spool, progress: progress)
@@ -64,7 +66,8 @@ package final class NodeAgent: Sendable {
 
     package var spool: UploadSpool { services.spool }
     package var visits: MachineVisits { services.visits }
-    package var receiver: any MachineReceiver { services.incoming }
+    package var receiver: any MachineReceiver { incoming }
+    var copies: IncomingCopies { services.incoming }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
     private var networks: NetworkController { services.networks }
@@ -78,6 +81,7 @@ package final class NodeAgent: Sendable {
                 try removeTree("\(layout.machines)/\(name)")
             }
         }
+        if services.host.peers != nil { try await incoming.removeAbandoned() }
         try await forgetFinishedRuns()
         try await copyGuests.launcher.removeOrphans()
         let unfinished = try await repositories.operations.list().items.filter(concerns)
@@ -100,7 +104,7 @@ package final class NodeAgent: Sendable {
                 let health = NodeHealthReporter(
                     node: node, nodes: repositories.nodes, memoryLeft: services.host.memoryLeft)
                 group.addTask { try await health.run() }
-                group.addTask { try await self.services.incoming.run() }
+                group.addTask { try await self.incoming.run() }
             }
             var hasSwept = false
             try await node.follow(repositories.machines.watch(node: node.id)) { change in

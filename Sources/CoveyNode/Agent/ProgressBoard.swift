@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveySystem
 internal import Synchronization
 
 /// How far builds are, for those who watch.

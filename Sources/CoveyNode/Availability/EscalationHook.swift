@@ -49,7 +49,7 @@ final class EscalationHook: PlanHook, ReconcileHook {
         vm.post(Reconcile())
         do {
             guard let target = try await peers?.choose(for: machine, preferring: nil) else { return }
-            let request = MigrationRequest(vm.id, to: target, keepsMemory: false)
+            let request = MigrationRequest(vm.id, to: target, mode: .cold)
             try await vm.store.updateSpec { $0.migration = request }
         } catch let error as CoveyError where error.code == .exhausted {
             vm.logger.info("no other node can try the failing VM", metadata: ["error": "\(error)"])

@@ -34,8 +34,17 @@ struct FenceHook: AdmissionHook, PrestartHook, PoststopHook, ReconcileHook {
 
     private func cover(_ process: String, of machine: VirtualMachine) async throws {
         try await heartbeat.fence(.cover(process))
+        let guarded = Condition.guarded(since: vm.clock.now())
         try await vm.setCondition(
-            Condition.fenced, .yes, reason: "Guarded", "if its node is cut off, it is killed and restarted elsewhere",
-            current: machine)
+            guarded.type, guarded.state, reason: guarded.reason, guarded.message, current: machine)
+    }
+}
+
+extension Condition {
+    /// Says that a VM's VMM is under the guard's fence deadline.
+    static func guarded(since: Timestamp) -> Condition {
+        Condition(
+            type: Condition.fenced, state: .yes, reason: "Guarded",
+            message: "if its node is cut off, it is killed and restarted elsewhere", since: since)
     }
 }

@@ -44,8 +44,12 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, ReconcileHook {
     }
 
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
-        guard machine.spec.replicationInterval != nil, action == .suspend || action == .fork else { return action }
-        return mayHaveOldCapture || capturing.isActive.load(ordering: .acquiring) ? .nothing : action
+        (action == .suspend || action == .fork) && mayCapture(machine) ? .nothing : action
+    }
+
+    /// Whether the VMM may run a backup job. The worker is woken when that has ended.
+    func mayCapture(_ machine: VirtualMachine) -> Bool {
+        machine.spec.replicationInterval != nil && (mayHaveOldCapture || capturing.isActive.load(ordering: .acquiring))
     }
 
     func reconcile(_ machine: VirtualMachine) async throws {
@@ -69,6 +73,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, ReconcileHook {
             if last == nil || now - checkedAt > Self.recheck {
                 target = try await peers.choose(for: machine, preferring: machine.status.replica?.node)
                 try await source.prepare(target, restoring: nil)
+                try await vm.store.updateStatus { [target] in $0.standby = target }
                 checkedAt = now
             }
             guard interval != nil else { return nil }

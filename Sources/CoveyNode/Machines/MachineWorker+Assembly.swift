@@ -53,7 +53,10 @@ extension MachineWorker {
             schedule,
             EscalationHook(vm: vm, peers: host.peers),
         ]
-        let hooks = Hooks(Self.clusterHooks(vm, services) + registered + extraHooks)
+        let departure = Departure(
+            vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
+            volumes: host.volumes, layers: layers)
+        let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + extraHooks)
 
         let cleanup = RunCleanup(vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels)
         let runner = RunSupervisor(
@@ -79,23 +82,26 @@ extension MachineWorker {
                 early: services.early, drivers: drivers, supervisor: host.supervisor),
             actions: MachineActions(
                 vm: vm, starter: starter, runner: runner, pause: pause, expiry: expiry, suspend: suspend,
-                capture: capture, clone: clone, deletion: deletion))
+                capture: capture, clone: clone, deletion: deletion),
+            handover: Handover(
+                departure: departure, cleanup: cleanup, machines: services.machines, copies: services.incoming))
     }
 
     /// The hooks that only the node of a cluster has.
-    private static func clusterHooks(_ vm: MachineContext, _ services: NodeServices) -> [any MachineHook] {
+    private static func clusterHooks(
+        _ vm: MachineContext, _ services: NodeServices, _ saved: SavedMemory, _ departure: Departure
+    ) -> [any MachineHook] {
         let host = services.host
         let fence: [any MachineHook] = host.heartbeat.map { [FenceHook(vm: vm, heartbeat: $0)] } ?? []
         guard let peers = host.peers else { return fence }
         let source = CopySource(
             vm: vm, peers: peers, images: host.images, disks: host.disks, volumes: host.volumes,
             progress: services.artifactCopies.progress)
-        let departure = Departure(
-            vm: vm, loans: services.loans, gate: services.volumeGate, channels: services.channels, disks: host.disks,
-            volumes: host.volumes, layers: services.layers)
+        let replication = ReplicationJob(vm, peers: peers, source: source)
         // Replication may hold back the suspend that a migration asks for.
         return fence + [
-            MigrationJob(vm, source: source, departure: departure), ReplicationJob(vm, peers: peers, source: source),
+            LiveMigrationJob(vm, source: source, saved: saved, replication: replication),
+            MigrationJob(vm, source: source, departure: departure), replication,
         ]
     }
 }

@@ -16,6 +16,7 @@ struct MachineWorker {
     let runner: RunSupervisor
     let recovery: Recovery
     let actions: MachineActions
+    let handover: Handover
 
     /// Runs until the VM is deleted or rebound, or the task is cancelled. A running VMM is left running.
     func run() async {
@@ -44,6 +45,7 @@ struct MachineWorker {
         let vmm = vm.run?.vmm
         await vm.slot.release()
         await vmm?.detach()
+        if let vmm, vm.slot.state.isGone { await handover.finish(vmm.handle.runGeneration) }
     }
 
     private func turn() async throws {

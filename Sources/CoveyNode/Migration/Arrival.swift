@@ -31,9 +31,21 @@ struct Arrival {
         }
     }
 
-    private func install(_ copy: StoredCopy, _ move: MachineMove) async throws {
+    /// The volumes that were installed for the target of a live migration; nil if the files are not that run's. Blocks.
+    func volumes(installedForRun generation: Int64) throws -> [VolumeID]? {
+        let words = fileExists(marker) ? try readText(marker).split(separator: " ").map(String.init) : []
+        return words.contains("live-\(generation)") ? words.compactMap { VolumeID($0) } : nil
+    }
+
+    /// An abandoned live migration leaves its number to the next move, which must not take its files for its own.
+    private static func mark(_ move: MachineMove) -> String {
+        guard let run = move.run else { return "\(move.number)" }
+        return (["\(move.number)", "live-\(run)"] + move.volumes.map(\.description)).joined(separator: " ")
+    }
+
+    func install(_ copy: StoredCopy, _ move: MachineMove) async throws {
         let (folder, marker, pool) = (folder, marker, vm.pool)
-        let (begun, done) = ("\(move.number) begun", "\(move.number)")
+        let (begun, done) = ("\(Self.mark(move)) begun", Self.mark(move))
         let state = try await pool.run { fileExists(marker) ? try readText(marker) : nil }
         if state != done {
             let header = move.hasCopy ? try await pool.run { try copy.settle() } : nil

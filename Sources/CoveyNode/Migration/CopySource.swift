@@ -1,7 +1,9 @@
+internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
+internal import Glibc
 internal import Synchronization
 
 /// Sends one VM's files to another node.
@@ -66,6 +68,48 @@ struct CopySource: Sendable {
         }
     }
 
+    /// Sends what the target of a live migration launches its VMM with. The disks that are mirrored are left empty.
+    func sendOutline(
+        of machine: VirtualMachine, _ record: RunRecord, mirrored sizes: [String: Int64], to sink: CopySink
+    ) async throws {
+        var disks = [(name: CopyName.root, serial: DiskPlan.rootSerial, path: "")]
+        let scratch = vm.layout.scratch(vm.id)
+        if try await vm.pool.run({ fileExists(scratch) }) {
+            disks.append((name(of: scratch), GuestMount.scratchSerial, scratch))
+        }
+        for id in machine.spec.volumeIDs {
+            disks.append((CopyName.volume(id), id.serial, try await volumes.volume(id).path))
+        }
+        for disk in disks {
+            if let size = sizes[disk.serial] {
+                try await sink(.file(name: disk.name, size: size))
+            } else {
+                try await send(disk.path, as: disk.name, to: sink) { _ in }
+            }
+        }
+        try await send(record.tools, as: name(of: vm.layout.tools(vm.id)), to: sink) { _ in }
+        try await send(vm.layout.hostKey(vm.id), as: name(of: vm.layout.hostKey(vm.id)), to: sink) { _ in }
+        try await send(try record.encoded(), as: name(of: vm.layout.runRecord(vm.id)), to: sink)
+        try await sendLogs(to: sink)
+    }
+
+    /// Sends the logs, which may grow and rotate meanwhile, and ends the copy.
+    func sendLogs(to sink: CopySink) async throws {
+        let logs = vm.layout.logs(vm.id)
+        for file in try await vm.pool.run({ try listFiles(in: logs) }) {
+            do {
+                let bytes = try await vm.pool.run { try readFile("\(logs)/\(file)", limit: 1 << 30) }
+                try await send(bytes, as: name(of: "\(logs)/\(file)"), to: sink)
+            } catch let error as SystemError where error.isErrno(ENOENT) { continue }
+        }
+        try await sink(.end)
+    }
+
+    /// The header of a complete copy.
+    func header(of machine: VirtualMachine, id: String) async throws -> CopyHeader {
+        CopyHeader(machine: vm.id, id: id, base: nil, imageDigest: try await image(of: machine).digest)
+    }
+
     /// Sends a running VM's disks as they were at one instant, or their changes since `base`. Returns the amount of data.
     ///
     /// - Parameter captured: Is called when the VMM is no longer needed.
@@ -101,7 +145,7 @@ struct CopySource: Sendable {
                 }
                 guard base == nil else { return }
                 let key = vm.layout.hostKey(vm.id)
-                try await send(key, as: CopyName.files + key.dropFirst(folder.count + 1), to: sink) { _ in }
+                try await send(key, as: name(of: key), to: sink) { _ in }
             }
             return ByteCount(total.bytes.load(ordering: .relaxed))
         }
@@ -114,6 +158,16 @@ struct CopySource: Sendable {
             sent(Int64(bytes.count))
         }
     }
+
+    private func send(_ bytes: [UInt8], as name: String, to sink: CopySink) async throws {
+        try await sink(.file(name: name, size: Int64(bytes.count)))
+        for start in stride(from: 0, to: bytes.count, by: Int(SparseFile.chunk)) {
+            try await sink(.data(offset: Int64(start), Array(bytes[start...].prefix(Int(SparseFile.chunk)))))
+        }
+    }
+
+    /// The name in a copy of a file in the VM's directory.
+    private func name(of path: String) -> String { CopyName.files + path.dropFirst(vm.layout.folder(vm.id).count + 1) }
 
     private func image(of machine: VirtualMachine) async throws -> StoredImage {
         guard let id = machine.spec.imageID else { throw CoveyError(.internalError, "the VM has no image id") }

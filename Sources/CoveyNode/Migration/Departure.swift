@@ -39,7 +39,7 @@ struct Departure: Sendable {
         }
     }
 
-    private func removeFiles(of machine: VirtualMachine) async throws {
+    func removeFiles(of machine: VirtualMachine) async throws {
         try await channels.forget(vm.id)
         for id in machine.spec.volumeIDs { try await volumes.remove(id) }
         try await disks.remove(at: vm.layout.disk(vm.id))

@@ -5,11 +5,10 @@ internal import CoveySystem
 internal import CoveyVMM
 internal import FoundationEssentials
 internal import Glibc
-internal import Logging
 internal import Synchronization
 
 /// Receives replicas and migrating VMs, and removes the copies that are no longer needed.
-final class IncomingCopies: MachineReceiver {
+final class IncomingCopies: Sendable {
     private let node: NodeContext
     private let machines: NodeMachines
     private let artifacts: LocalArtifacts
@@ -59,17 +58,6 @@ final class IncomingCopies: MachineReceiver {
         }
     }
 
-    /// Runs until it is cancelled.
-    func run() async throws {
-        while true {
-            try await node.clock.sleep(.seconds(30))
-            do { try await sweep() } catch {
-                try Task.checkCancellation()
-                node.logger.warning("cannot remove unneeded copies of VMs", metadata: ["error": "\(error)"])
-            }
-        }
-    }
-
     /// Removes the copies that this sweep and the last one found unneeded.
     func sweep() async throws {
         for name in try await node.pool.run({ [node] in try listStems(node.layout.copies) }) {
@@ -78,6 +66,8 @@ final class IncomingCopies: MachineReceiver {
                 let machine = try await ifFound { try await machines.get(id) }
                 let holders = [machine?.status.node, machine?.status.replica?.node, machine?.pendingMigration?.target]
                 let wasDoomed = doomed.withLock { $0.remove(id) != nil }
+                // A daemon that died just after a live migration has left that one's staging directory.
+                try await node.pool.run { try copy.live.remove() }
                 guard !holders.contains(node.id) else { return }
                 guard wasDoomed else { return doomed.withLock { _ = $0.insert(id) } }
                 try await node.pool.run { try copy.remove() }
@@ -92,7 +82,8 @@ final class IncomingCopies: MachineReceiver {
         else { throw CoveyError(.conflict, "vm \(machine.metadata.name) is moving, or has moved") }
     }
 
-    private func stage(
+    /// Writes a copy's files to a directory, and syncs them.
+    func stage(
         _ header: CopyHeader, in directory: String, _ next: () async throws -> CopyPart?
     ) async throws -> StoredCopy.Manifest {
         var manifest = StoredCopy.Manifest(header: header)

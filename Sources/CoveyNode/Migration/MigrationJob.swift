@@ -4,7 +4,7 @@ internal import CoveyStore
 internal import CoveySystem
 internal import Logging
 
-/// Moves a VM to another node: prepares the target, suspends or stops the VM, sends its files, and rebinds it.
+/// Moves a VM to another node offline: prepares the target, suspends or stops the VM, sends its files, and rebinds it.
 ///
 /// It only holds back the start that the planner wants. That start then happens on whichever node has the VM.
 final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
@@ -27,7 +27,9 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
     }
 
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
-        guard let request = machine.pendingMigration, (try? machine.checkMovable()) != nil else { return action }
+        guard let request = machine.pendingMigration, !request.isLive, (try? machine.checkMovable()) != nil else {
+            return action
+        }
         switch action {
         case .start, .wait: return .nothing
         case .stop(forced: true, because: .stopped) where machine.status.isKept:
@@ -45,12 +47,15 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
             await cancel()
             (current, suspendError) = (nil, nil)
         }
-        guard let request = machine.pendingMigration else { return }
+        guard let request = machine.pendingMigration, !request.isLive else { return }
         do {
             try machine.checkMovable()
             if let suspendError { throw suspendError }
             guard !vm.slot.state.isUnresponsive else { throw CoveyError(.conflict, "the VM's VMM does not respond") }
-        } catch let error as CoveyError { return try await fail(request, error) }
+        } catch let error as CoveyError {
+            try await vm.failMigration(request, error)
+            return
+        }
         switch current?.stage {
         case nil: prepare(machine, request)
         case .stopping where vm.run != nil: try await stop(machine, request)
@@ -64,7 +69,7 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
         switch result {
         case .success(.prepared): current?.stage = .stopping
         case .success(.moved): break
-        case .failure(let error): try await fail(request, error)
+        case .failure(let error): try await vm.failMigration(request, error)
         }
     }
 
@@ -109,12 +114,19 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
             return .moved
         }
     }
+}
 
-    private func fail(_ request: MigrationRequest, _ error: CoveyError) async throws {
-        vm.logger.warning("migration failed", metadata: ["error": "\(error)"])
-        try await vm.store.updateStatus { status in
+extension MachineContext {
+    /// Stores that a migration has failed, after which its target cannot get the VM. Errors: ``MachineRebound`` if it has.
+    @discardableResult
+    func failMigration(_ request: MigrationRequest, _ error: CoveyError) async throws -> VirtualMachine {
+        try await store.updateStatus { status in
             if status.migrated?.id != request.id { status.migrated = MigrationOutcome(request, error: error) }
         }
-        vm.post(Reconcile())
+        // Nothing was written, and so nothing compared, if the target had stored the outcome.
+        let machine = try await store.load()
+        logger.warning("migration failed", metadata: ["error": "\(error)"])
+        post(Reconcile())
+        return machine
     }
 }

@@ -23,6 +23,8 @@ struct StoredCopy: Sendable {
     /// The complete copy.
     let path: String
     var staging: String { "\(path).new" }
+    /// The copy of a live migration. It must not replace a replica, which a failover may still need.
+    var live: StoredCopy { StoredCopy(path: "\(path).live") }
     private var next: String { "\(path).next" }
 
     /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none.

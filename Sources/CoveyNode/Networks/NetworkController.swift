@@ -71,7 +71,7 @@ actor NetworkController {
     ///
     /// Errors: ``ErrorCode/notFound`` for a network that is gone, ``ErrorCode/conflict`` for a port that somebody has,
     /// and what the host says.
-    func attach(_ machine: VirtualMachine, isIsolated: Bool) async throws -> [InterfacePlan] {
+    func attach(_ machine: VirtualMachine, for user: UInt32, isIsolated: Bool) async throws -> [InterfacePlan] {
         let id = machine.metadata.id
         guard !machine.spec.networks.isEmpty else { return [] }
         for attachment in machine.spec.networks {
@@ -80,7 +80,7 @@ actor NetworkController {
             }
             if networks[network] == nil { networks[network] = try await records.get(network) }
         }
-        let interfaces = try await interfaces(of: machine)
+        let interfaces = interfaces(of: machine, owner: user)
         carried[id] = interfaces
         if isIsolated { isolatedMachines.insert(id) } else { isolatedMachines.remove(id) }
         changes += 1
@@ -408,7 +408,11 @@ actor NetworkController {
         } else {
             owner = node.instance.user(slot: try await machines.writer(machine.metadata.id).uidSlot())
         }
-        return machine.spec.networks.enumerated().compactMap { index, attachment in
+        return interfaces(of: machine, owner: owner)
+    }
+
+    private func interfaces(of machine: VirtualMachine, owner: UInt32) -> [HostedInterface] {
+        machine.spec.networks.enumerated().compactMap { index, attachment in
             guard let network = attachment.networkID, let address = attachment.address, let mac = attachment.mac else {
                 return nil
             }

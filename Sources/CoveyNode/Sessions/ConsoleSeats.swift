@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveySystem
 internal import Synchronization
 
 /// Who writes to the consoles of a node's machines: one at a time each.

@@ -141,8 +141,8 @@ extension VirtualMachine {
     }
 
     /// The VM with the devices that restored memory expects.
-    func withDevices(of restored: KeptRun?) -> VirtualMachine {
-        guard let record = restored?.record else { return self }
+    func withDevices(of record: RunRecord?) -> VirtualMachine {
+        guard let record else { return self }
         var machine = self
         machine.spec.cpus = record.spec.cpus
         machine.spec.memory = record.spec.memory

@@ -48,8 +48,9 @@ final class SnapshotMemories: Sendable {
                     SharedDescriptor(try openFile(temporary, [.readWrite, .create, .exclusive]))
                 )
             }
+            let size = record.spec.memory.bytes + (record.shape?.memoryPadding(under: record.accelerator).bytes ?? 0)
             guard
-                let memory = try await driver.makeTemplate(of: state, memory: record.spec.memory, devices: devices)
+                let memory = try await driver.makeTemplate(of: state, memory: ByteCount(size), devices: devices)
             else { return nil }
             try await node.pool.run { _ = try check("rename", kept.devices) { rename(temporary, kept.devices) } }
             self[template] = memory

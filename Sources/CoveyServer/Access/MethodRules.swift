@@ -118,6 +118,7 @@ package enum MethodRules {
         "covey.peer.Peers/GetCAKey": .host(Permission(.node, .use)),
         "covey.peer.Peers/PrepareMachine": .host(Permission(.node, .use)),
         "covey.peer.Peers/PutCopy": .host(Permission(.node, .use)),
+        "covey.peer.Peers/MigrateLive": .host(Permission(.node, .use)),
         "covey.peer.Peers/ListFiles": .host(Permission(.node, .use)),
         "covey.peer.Peers/ReadFile": .host(Permission(.node, .use)),
     ]

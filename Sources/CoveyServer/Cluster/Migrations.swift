@@ -8,13 +8,23 @@ struct Migrations {
     /// How long a drain waits for one VM.
     private static let limit = Duration.seconds(6 * 3600)
 
+    struct Requested {
+        let machine: VirtualMachine
+        let operation: Operation?
+        /// The target's name.
+        let node: String
+        let mode: MigrationMode
+        /// Why `auto` did not choose `live` for a running VM.
+        let notLive: String?
+    }
+
     let context: ServiceContext
     private var repositories: Repositories { context.repositories }
 
     /// Chooses the target and the mode, and stores the request.
     func request(
         _ machine: VirtualMachine, to named: NodeID?, mode: MigrationMode, requestID: String?
-    ) async throws -> (machine: VirtualMachine, operation: Operation?, node: String, mode: MigrationMode) {
+    ) async throws -> Requested {
         let (name, source) = (machine.metadata.name, try machine.boundNode())
         guard context.peers != nil else {
             throw CoveyError(.conflict, "this host is not in a cluster", remedy: "see covey cluster init --help")
@@ -31,8 +41,8 @@ struct Migrations {
                 remedy: "see covey cluster status", retryable: false)
         }
         let target = try await repositories.target(for: machine, among: named, from: context.settings.node)
-        let canSave = machine.status.driver ?? .qemu == .qemu || mode == .suspend
-        let request = MigrationRequest(machine.metadata.id, to: target, keepsMemory: mode != .cold && canSave)
+        let (mode, notLive) = try await resolve(mode, for: machine)
+        let request = MigrationRequest(machine.metadata.id, to: target, mode: mode)
         let changed = try await repositories.machines.updateSpec(
             machine.metadata.id, requestID: requestID, kind: .migrateMachine
         ) { spec in
@@ -41,8 +51,27 @@ struct Migrations {
             }
             spec.migration = request
         }
-        let targetName = try await repositories.nodes.name(of: target)
-        return (changed.machine, changed.operation, targetName, request.keepsMemory ? .suspend : .cold)
+        return Requested(
+            machine: changed.machine, operation: changed.operation, node: try await repositories.nodes.name(of: target),
+            mode: mode, notLive: notLive)
+    }
+
+    private func resolve(_ mode: MigrationMode, for machine: VirtualMachine) async throws -> (MigrationMode, String?) {
+        guard mode == .auto || mode == .live else { return (mode, nil) }
+        var obstacle = machine.obstacleToLiveMigration
+        do { try await repositories.nodes.require(.liveMigration) } catch let error as CoveyError
+            where error.code == .unsupported
+        { obstacle = obstacle ?? error.message }
+        guard let obstacle else { return (.live, nil) }
+        guard mode == .auto else {
+            throw CoveyError(
+                .conflict, "vm \(machine.metadata.name) cannot move live: \(obstacle)", remedy: "omit --mode",
+                resource: ResourceReference("vm", machine.metadata.name), retryable: false)
+        }
+        return (
+            machine.status.driver ?? .qemu == .qemu ? .suspend : .cold,
+            machine.status.phase == .running ? obstacle : nil
+        )
     }
 
     /// One VM at a time, so that each decision sees where the others have gone.

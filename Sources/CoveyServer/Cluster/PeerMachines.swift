@@ -62,47 +62,31 @@ package struct PeerMachines: MachinePeers {
             }
         } catch { throw failure.error.withLock { $0 } ?? error }
     }
-}
 
-extension Covey_Peer_CopyPart {
-    fileprivate init(_ model: CopyHeader) {
-        self.init()
-        header = .with {
-            ($0.machine, $0.id, $0.imageDigest) = ("\(model.machine)", model.id, model.imageDigest)
-            if let base = model.base { $0.base = base }
-        }
-    }
-
-    fileprivate init(_ model: CopyPart) {
-        self.init()
-        switch model {
-        case .file(let name, let size): file = .with { ($0.name, $0.size) = (name, size) }
-        case .data(let offset, let bytes): data = .with { ($0.offset, $0.data) = (offset, Data(bytes)) }
-        case .zeros(let offset, let count): zeros = .with { ($0.offset, $0.count) = (offset, count) }
-        case .end: end = true
-        }
-    }
-}
-
-extension CopyHeader {
-    init(_ message: Covey_Peer_CopyPart?) throws(CoveyError) {
-        guard case .header(let header)? = message?.part else {
-            throw CoveyError(.invalid, "a copy begins with a header")
-        }
-        self.init(
-            machine: try MachineID(wire: header.machine, "machine"), id: header.id,
-            base: header.hasBase ? header.base : nil, imageDigest: header.imageDigest)
-    }
-}
-
-extension CopyPart {
-    init(_ message: Covey_Peer_CopyPart) throws(CoveyError) {
-        switch message.part {
-        case .file(let file): self = .file(name: file.name, size: file.size)
-        case .data(let chunk): self = .data(offset: chunk.offset, [UInt8](chunk.data))
-        case .zeros(let zeros): self = .zeros(offset: zeros.offset, count: zeros.count)
-        case .end: self = .end
-        case .header, nil: throw CoveyError(.invalid, "a copy has an unknown part")
+    package func migrate<T: Sendable>(
+        _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
+    ) async throws -> T {
+        let (writers, handOver) = AsyncStream.makeStream(of: RPCWriter<Covey_Peer_LivePart>.self)
+        let (ended, end) = AsyncStream.makeStream(of: Never.self)
+        return try await pool.call(node) { client in
+            try await Covey_Peer_Peers.Client(wrapping: client).migrateLive(options: PeerPool.streamOptions) { writer in
+                defer { handOver.finish() }
+                try await writer.write(.with { $0.copy = Covey_Peer_CopyPart(header) })
+                handOver.yield(writer)
+                for await _ in ended {}
+            } onResponse: { response in
+                defer { end.finish() }
+                let reader = RequestReader(response.messages)
+                guard let writer = await writers.first(where: { _ in true }) else {
+                    _ = try await reader.next()
+                    throw CoveyError(.unavailable, "the migration's connection was closed")
+                }
+                // When a write fails, the response stream has the reason.
+                return try await body(
+                    LiveLink(
+                        send: { try? await writer.write(Covey_Peer_LivePart($0)) },
+                        next: { try await reader.next().map { try LivePart($0) } }))
+            }
         }
     }
 }

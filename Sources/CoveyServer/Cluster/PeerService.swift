@@ -63,6 +63,17 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
         return .init()
     }
 
+    func migrateLive(
+        request: RPCAsyncSequence<Covey_Peer_LivePart, any Error>, response: RPCWriter<Covey_Peer_LivePart>,
+        context: ServerContext
+    ) async throws {
+        let (sender, reader) = (try await caller(context).metadata.id, RequestReader(request))
+        let link = LiveLink(
+            send: { try await response.write(Covey_Peer_LivePart($0)) },
+            next: { try await reader.next().map { try LivePart($0) } })
+        try await machines.takeOver(try CopyHeader(try await reader.first().copy), from: sender, over: link)
+    }
+
     private func caller(_ context: ServerContext) async throws -> Node {
         guard let node = NodeTLS.peer(of: context) else {
             throw CoveyError(.unauthenticated, "the caller is not a node")

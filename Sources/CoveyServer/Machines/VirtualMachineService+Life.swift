@@ -61,6 +61,7 @@ extension VirtualMachineService {
         var response = Covey_V1_MigrateVirtualMachineResponse()
         response.mutation = mutation(asked.machine, asked.operation)
         (response.node, response.mode) = (asked.node, asked.mode.wire)
+        if let reason = asked.notLive { response.notLive = reason }
         return response
     }
 

@@ -80,15 +80,30 @@ package struct Machines: Sendable {
 
     /// Adds what a VM holds on its node: the binding, a uid slot, host ports and capacity. Returns the slot.
     func bind(_ machine: VirtualMachine, to node: NodeID, isRetry: Bool, _ draft: inout Draft) async throws -> Int {
+        try await occupy(node, with: machine, &draft)
+        return try await takeSlot(on: node, for: machine.metadata.id, isRetry: isRetry, &draft)
+    }
+
+    /// Adds the binding, host ports and capacity.
+    ///
+    /// - Parameter ledger: The node's capacity, if the caller has read it.
+    func occupy(
+        _ node: NodeID, with machine: VirtualMachine, ledger: Reservations.Ledger? = nil, _ draft: inout Draft
+    ) async throws {
         let metadata = machine.metadata
+        try await SpreadCheck(core: core).admit(machine, to: node, &draft)
         try await PortClaims(core).change([], to: machine.spec.ports, of: metadata.id, on: node, &draft)
         try await Reservations(core: core).add(
-            Reservation(machine, isRunning: machine.spec.wanted != .stopped), on: node, &draft)
-        if isRetry { core.slots.forget(node) }
-        let slot = try await reserveSlot(node)
-        draft.create(KeySpace.uid(node, slot), Array(metadata.id.description.utf8))
+            Reservation(machine, isRunning: machine.spec.wanted != .stopped), on: node, ledger: ledger, &draft)
         let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
         draft.create(KeySpace.binding(node, metadata.id), try BindingRecord.format.encode(binding))
+    }
+
+    /// Adds a free uid slot of a node, and returns it.
+    func takeSlot(on node: NodeID, for id: MachineID, isRetry: Bool, _ draft: inout Draft) async throws -> Int {
+        if isRetry { core.slots.forget(node) }
+        let slot = try await reserveSlot(node)
+        draft.create(KeySpace.uid(node, slot), Array(id.description.utf8))
         return slot
     }
 

@@ -22,6 +22,8 @@ package struct Run: Hashable, Codable, Sendable {
     package var startedAt: Timestamp
     /// When it was finished.
     package var finishedAt: Timestamp?
+    /// The uid slot that it holds, if it is the target of a live migration and has not got the VM.
+    package var incomingSlot: Int?
 }
 
 /// The runs on a node: intents, running ones and tombstones.
@@ -114,9 +116,10 @@ package struct Runs: Sendable {
         }
     }
 
-    /// All runs that a node knows.
-    package func list(_ node: NodeID) async throws -> Listing<Run> {
-        let (entries, revision) = try await core.store.list(KeySpace.runs(node))
+    /// The runs that a node has of one VM, or of all.
+    package func list(_ node: NodeID, of machine: MachineID? = nil) async throws -> Listing<Run> {
+        let (entries, revision) = try await core.store.list(
+            machine.map { KeySpace.runs(node, $0) } ?? KeySpace.runs(node))
         var listing = Listing<Run>(items: [], setAside: [], revision: revision)
         for entry in entries {
             do { listing.items.append(try Run.format.decode(entry.value)) } catch let error as CoveyError {
@@ -136,6 +139,7 @@ package struct Runs: Sendable {
             var draft = Draft()
             draft.expect(entry)
             draft.delete(entry.key)
+            if let slot = run.incomingSlot { draft.delete(KeySpace.uid(node, slot)) }
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
     }

@@ -121,14 +121,7 @@ package struct Operations: Sendable {
     /// The operations that the keys below a prefix name, oldest first for each target. Unreadable ones are left out.
     func indexed(_ prefix: StoreKey) async throws -> (operations: [Loaded<Operation>], revision: Revision) {
         let (entries, revision) = try await core.store.list(prefix)
-        var found: [Loaded<Operation>] = []
-        for entry in entries {
-            guard let id = OperationID(KeySpace.last(entry.key)) else { continue }
-            do { found.append(try await table.load(entry.text, id).loaded) } catch let error as CoveyError
-                where error.code == .notFound || error.code == .corrupt
-            { continue }
-        }
-        return (found, revision)
+        return (try await table.load(indexed: entries).found, revision)
     }
 
     /// Adds the handover of an unfinished operation to a node, or to the placement controller (nil).

@@ -92,12 +92,7 @@ package struct Moves: Sendable {
             status.migrated = MigrationOutcome(request, error: CoveyError(.failure, "the VM's node was lost"))
         }
         (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
-        // The old node cleans up after a finished run when it returns.
-        for entry in try await core.store.list(KeySpace.runs(source, machine.metadata.id)).entries {
-            var run = try Run.format.decode(entry.value)
-            (run.state, run.finishedAt) = (.finished, core.now())
-            draft.replace(entry, try Run.format.encode(run, over: entry.value))
-        }
+        try await finishRuns(of: machine.metadata.id, on: source, &draft)
         let attached = try await movableVolumes(of: machine)
         let (from, to) = try await rebind(&loaded, &status, attached, to: target, hasCopy: replica != nil, &draft)
         let data = replica.map { replica in
@@ -109,10 +104,21 @@ package struct Moves: Sendable {
         return try await core.store.transact(draft.transaction).succeeded
     }
 
+    /// Adds the end of a VM's runs on a node, which then removes what is left of them.
+    func finishRuns(of id: MachineID, on node: NodeID, _ draft: inout Draft) async throws {
+        for entry in try await core.store.list(KeySpace.runs(node, id)).entries {
+            var run = try Run.format.decode(entry.value)
+            (run.state, run.finishedAt) = (.finished, core.now())
+            draft.replace(entry, try Run.format.encode(run, over: entry.value))
+        }
+    }
+
     /// Adds the change of node. Returns the names of the old and the new one.
-    private func rebind(
+    ///
+    /// - Parameter incoming: The run on the target that continues the VM, and has its uid slot already.
+    func rebind(
         _ loaded: inout Loaded<VirtualMachine>, _ status: inout MachineStatus, _ volumes: [Loaded<Volume>],
-        to target: NodeID, hasCopy: Bool, _ draft: inout Draft
+        to target: NodeID, hasCopy: Bool, incoming: Run? = nil, _ draft: inout Draft
     ) async throws -> (from: String, to: String) {
         let (source, nodes) = (try loaded.resource.boundNode(), Nodes(core: core))
         let name = try await nodes.get(target).metadata.name
@@ -123,7 +129,12 @@ package struct Moves: Sendable {
         let isPinned = loaded.record.spec.placement?.node != nil
         if isPinned { loaded.record.spec.placement?.node = name }
         loaded.record.spec.placement?.nodeID = isPinned ? target : nil
-        loaded.record.uidSlot = try await Machines(core).bind(loaded.resource, to: target, isRetry: true, &draft)
+        try await Machines(core).occupy(target, with: loaded.resource, &draft)
+        loaded.record.uidSlot = incoming?.incomingSlot
+        if incoming == nil {
+            loaded.record.uidSlot = try await Machines(core).takeSlot(
+                on: target, for: loaded.record.id, isRetry: true, &draft)
+        }
         try await placements.assign(&loaded, to: target, &draft)
         for var volume in volumes {
             volume.status.node = target
@@ -131,15 +142,18 @@ package struct Moves: Sendable {
             draft.replace(
                 volume.statusEntry, try Volume.statusFormat.encode(volume.status, over: volume.statusEntry.value))
         }
-        (status.node, status.replica, status.diskLayers, status.bootID) = (target, nil, nil, nil)
-        for type in [Condition.scheduled, Condition.fenced, Condition.replicated] { status.conditions.clear(type) }
-        status.move = MachineMove(
-            number: (status.move?.number ?? 0) + 1, at: core.now(), hasCopy: hasCopy, volumes: volumes.map(\.record.id))
+        (status.node, status.replica, status.standby, status.diskLayers) = (target, nil, nil, nil)
+        for type in [Condition.scheduled, Condition.replicated] { status.conditions.clear(type) }
+        if incoming == nil {
+            status.bootID = nil
+            status.conditions.clear(Condition.fenced)
+        }
+        status.move = MachineMove(of: loaded.resource, at: core.now(), hasCopy: hasCopy, run: incoming?.generation)
         try await table.replace(loaded, status: status, &draft)
         return (try await nodes.name(of: source), name)
     }
 
-    private func movableVolumes(of machine: VirtualMachine) async throws -> [Loaded<Volume>] {
+    func movableVolumes(of machine: VirtualMachine) async throws -> [Loaded<Volume>] {
         var found: [Loaded<Volume>] = []
         for id in machine.spec.volumeIDs {
             let volume = try await ResourceTable<Volume>(core: core).load(id)

@@ -10,23 +10,25 @@ extension Placements {
     /// - Throws: ``ErrorCode/exhausted`` if the node has no room; ``ErrorCode/conflict`` if it is cordoned or a port is taken.
     package func bind(_ machine: VirtualMachine, to node: NodeID) async throws -> Bool {
         var isRetry = false
-        return try await write(machine, on: node, "binding") { loaded, held, isQueued, draft in
-            guard isQueued, loaded.record.node == nil || loaded.record.node == node else { return false }
+        return try await write(machine, on: node, "binding") { loaded, standing, draft in
+            guard standing.isQueued, loaded.record.node == nil || loaded.record.node == node else { return false }
             var status = loaded.status
             status.conditions.clear(Condition.scheduled)
             if loaded.record.node == nil {
-                guard let entry = try await core.store.get(KeySpace.node(node)),
-                    try !Nodes(core: core).decode(entry).spec.cordoned
-                else { throw CoveyError(.conflict, "node \(node) is cordoned or has been removed") }
-                draft.expect(entry)
-                loaded.record.uidSlot = try await Machines(core).bind(
-                    loaded.resource, to: node, isRetry: isRetry, &draft)
+                guard let ledger = standing.ledger, !ledger.node.spec.cordoned else {
+                    throw CoveyError(.conflict, "node \(node) is cordoned or has been removed")
+                }
+                draft.expect(ledger.record)
+                try await Machines(core).occupy(node, with: loaded.resource, ledger: ledger, &draft)
+                loaded.record.uidSlot = try await Machines(core).takeSlot(
+                    on: node, for: loaded.record.id, isRetry: isRetry, &draft)
                 isRetry = true
                 status.node = node
                 try await assign(&loaded, to: node, &draft)
             } else {
                 try await reservations.add(
-                    Reservation(loaded.resource, isRunning: true), replacing: held, on: node, &draft)
+                    Reservation(loaded.resource, isRunning: true), replacing: standing.held, on: node,
+                    ledger: standing.ledger, &draft)
                 try table.wake(loaded, &draft)
             }
             draft.delete(KeySpace.pending(loaded.record.id))
@@ -38,7 +40,7 @@ extension Placements {
     /// Returns a VM to the queue. False if its node has begun to prepare it, or it is a copy of something on that node.
     package func unbind(_ machine: VirtualMachine) async throws -> Bool {
         guard let node = machine.status.node else { return false }
-        return try await write(machine, on: node, "unbinding") { loaded, _, _, draft in
+        return try await write(machine, on: node, "unbinding") { loaded, _, draft in
             var status = loaded.status
             let spec = loaded.record.spec
             guard status.phase == .pending, status.runGeneration == 0, spec.source == nil, spec.origin == nil,
@@ -56,8 +58,8 @@ extension Placements {
 
     /// Marks a running VM as preempted. Its node then stops it and queues it.
     package func evict(_ id: MachineID, on node: NodeID) async throws -> Bool {
-        try await write(try await table.load(id).resource, on: node, "preempting") { loaded, held, _, draft in
-            guard var held, held.isRunning, !held.isEvicted else { return false }
+        try await write(try await table.load(id).resource, on: node, "preempting") { loaded, standing, draft in
+            guard var held = standing.held, held.isRunning, !held.isEvicted else { return false }
             held.isEvicted = true
             try reservations.put(held, on: node, &draft)
             var status = loaded.status
@@ -110,12 +112,13 @@ extension Placements {
 
     private func write(
         _ machine: VirtualMachine, on node: NodeID, _ what: String,
-        _ body: (inout Loaded<VirtualMachine>, _ held: Reservation?, _ isQueued: Bool, inout Draft) async throws -> Bool
+        _ body: (inout Loaded<VirtualMachine>, Reservations.Standing, inout Draft) async throws -> Bool
     ) async throws -> Bool {
         try await core.settle("\(what) vm \(machine.metadata.name)") { () async throws -> Bool? in
-            var (loaded, held, isQueued, draft) = try await reservations.load(machine.metadata.id, on: node)
+            let standing = try await reservations.load(machine.metadata.tenant, machine.metadata.id, on: node)
+            var (loaded, draft) = (standing.loaded, standing.draft)
             guard loaded.specEntry.modRevision.number == machine.metadata.revision,
-                try await body(&loaded, held, isQueued, &draft)
+                try await body(&loaded, standing, &draft)
             else { return false }
             return try await core.store.transact(draft.transaction).succeeded ? true : nil
         }

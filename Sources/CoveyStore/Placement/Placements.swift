@@ -26,26 +26,8 @@ package struct Placements: Sendable {
     /// The VMs that have no node, or wait for capacity on theirs.
     package func queue() async throws -> Listing<VirtualMachine> {
         let (entries, revision) = try await core.store.list(KeySpace.pendingMachines)
-        var listing = Listing<VirtualMachine>(items: [], setAside: [], revision: revision)
-        let keys = entries.compactMap { entry in
-            MachineID(KeySpace.last(entry.key)).map {
-                [KeySpace.spec(entry.text, $0), KeySpace.status(entry.text, $0)]
-            }
-        }
-        let batch = 32
-        for start in stride(from: 0, to: keys.count, by: batch) {
-            let read = try await core.store.get(all: Array(keys[start...].prefix(batch).joined())).entries
-            for index in stride(from: 0, to: read.count, by: 2) {
-                do {
-                    if let loaded = try table.decode(read[index], read[index + 1]) {
-                        listing.items.append(loaded.resource)
-                    }
-                } catch let error as CoveyError {
-                    listing.setAside.append(SetAside(key: keys[start + index / 2][0], reason: error.description))
-                }
-            }
-        }
-        return listing
+        let (found, setAside) = try await table.load(indexed: entries)
+        return Listing(items: found.map(\.resource), setAside: setAside, revision: revision)
     }
 
     /// What a VM asks of the nodes of a view.

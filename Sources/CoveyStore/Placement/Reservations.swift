@@ -5,6 +5,24 @@ internal import CoveyModel
 /// A node's usage is the sum of its reservations, so it cannot drift. Every transaction that increases it rewrites the
 /// node's `reserved` key, and compares that key if the node has a policy.
 struct Reservations: Sendable {
+    /// A node, and the last increase of its usage. It must be read before the node's reservations.
+    struct Ledger {
+        let node: Node
+        let record: StoreEntry
+        let reserved: Revision
+
+        static func keys(_ node: NodeID) -> [StoreKey] { [KeySpace.node(node), KeySpace.reserved(node)] }
+    }
+
+    /// A VM with its reservation on a node, and a draft that holds while neither changes.
+    struct Standing {
+        var loaded: Loaded<VirtualMachine>
+        let held: Reservation?
+        let isQueued: Bool
+        let ledger: Ledger?
+        var draft: Draft
+    }
+
     let core: RepositoryCore
     private var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
 
@@ -21,11 +39,11 @@ struct Reservations: Sendable {
     func decode(_ entry: StoreEntry?) -> Reservation? { entry.flatMap { try? Reservation.format.decode($0.value) } }
 
     /// The compares under which a node has room for an increase. Errors: ``ErrorCode/exhausted`` if it has none.
-    func check(_ increase: Resources, on id: NodeID) async throws -> [Compare] {
-        let entries = try await core.store.get(all: [KeySpace.node(id), KeySpace.reserved(id)]).entries
-        guard let record = entries[0] else { return [] }
-        let node = try Nodes(core: core).decode(record)
-        guard node.spec.overcommit != nil else { return [] }
+    func check(_ increase: Resources, on id: NodeID, ledger known: Ledger? = nil) async throws -> [Compare] {
+        var ledger = known
+        if ledger == nil { ledger = try self.ledger(try await core.store.get(all: Ledger.keys(id)).entries[...]) }
+        guard let ledger, ledger.node.spec.overcommit != nil else { return [] }
+        let node = ledger.node
         let held = try await list(KeySpace.reservations(id))[id] ?? []
         if let shortage = increase.shortage(in: held.reduce(node.capacity) { $0 - $1.resources }) {
             throw CoveyError(
@@ -34,16 +52,25 @@ struct Reservations: Sendable {
                 resource: ResourceReference("node", node.metadata.name))
         }
         return [
-            .modRevision(record.key, record.modRevision),
-            .modRevision(KeySpace.reserved(id), entries[1]?.modRevision ?? .zero),
+            .modRevision(ledger.record.key, ledger.record.modRevision),
+            .modRevision(KeySpace.reserved(id), ledger.reserved),
         ]
+    }
+
+    /// Decodes the entries of ``Ledger/keys(_:)``; nil if the node has no record.
+    func ledger(_ entries: ArraySlice<StoreEntry?>) throws -> Ledger? {
+        guard let record = entries.first ?? nil else { return nil }
+        return Ledger(
+            node: try Nodes(core: core).decode(record), record: record,
+            reserved: (entries.last ?? nil)?.modRevision ?? .zero)
     }
 
     /// Adds a reservation in place of `old`. Errors: ``ErrorCode/exhausted`` if the node lacks the difference.
     func add(
-        _ reservation: Reservation, replacing old: Reservation? = nil, on node: NodeID, _ draft: inout Draft
+        _ reservation: Reservation, replacing old: Reservation? = nil, on node: NodeID, ledger: Ledger? = nil,
+        _ draft: inout Draft
     ) async throws {
-        draft.compares += try await check(reservation.resources - (old?.resources ?? .zero), on: node)
+        draft.compares += try await check(reservation.resources - (old?.resources ?? .zero), on: node, ledger: ledger)
         try put(reservation, on: node, &draft)
     }
 
@@ -56,7 +83,9 @@ struct Reservations: Sendable {
     /// See ``MachineWriter/reserve()``.
     func admit(_ id: MachineID, on node: NodeID) async throws -> Bool {
         try await core.settle("reserving capacity for vm \(id)") { () async throws -> Bool? in
-            var (loaded, held, isQueued, draft) = try await load(id, on: node)
+            let standing = try await load(id, on: node)
+            let (loaded, held, isQueued) = (standing.loaded, standing.held, standing.isQueued)
+            var draft = standing.draft
             let wanted = Reservation(loaded.resource, isRunning: true)
             // A start that has begun, or that continues a run after a fork, cannot wait.
             let canWait = loaded.status.phase.holdsNothing && loaded.status.suspended?.template == nil
@@ -70,7 +99,8 @@ struct Reservations: Sendable {
             } else if held?.isEvicted == true {
                 refusal = ("Requeued", "it was preempted, and waits for capacity on its node")
             } else {
-                do { try await add(wanted, replacing: held, on: node, &draft) } catch let error as CoveyError
+                do { try await add(wanted, replacing: held, on: node, ledger: standing.ledger, &draft) } catch let error
+                    as CoveyError
                     where error.code == .exhausted
                 { refusal = (Placements.noCapacity, error.message) }
             }
@@ -92,7 +122,9 @@ struct Reservations: Sendable {
     /// See ``MachineWriter/updateReservation(isAtRest:)``.
     func update(_ id: MachineID, on node: NodeID, isAtRest: @Sendable (VirtualMachine) -> Bool) async throws {
         try await core.settle("updating the reservation of vm \(id)") { () async throws -> Void? in
-            var (loaded, held, isQueued, draft) = try await load(id, on: node)
+            let standing = try await load(id, on: node)
+            let (loaded, held, isQueued) = (standing.loaded, standing.held, standing.isQueued)
+            var draft = standing.draft
             let rests = isAtRest(loaded.resource)
             var wanted = Reservation(loaded.resource, isRunning: !rests)
             if !rests, let held {
@@ -112,17 +144,20 @@ struct Reservations: Sendable {
         }
     }
 
-    /// A VM with its reservation, and a draft that holds while neither changes.
-    func load(
-        _ id: MachineID, on node: NodeID
-    ) async throws -> (machine: Loaded<VirtualMachine>, held: Reservation?, isQueued: Bool, draft: Draft) {
+    private func load(_ id: MachineID, on node: NodeID) async throws -> Standing {
         guard let tenant = try await table.owner(id) else { throw CoveyError.notFound("vm", id.description) }
+        return try await load(tenant, id, on: node)
+    }
+
+    func load(_ tenant: String, _ id: MachineID, on node: NodeID) async throws -> Standing {
         let key = KeySpace.reservation(node, id)
-        let (loaded, others) = try await table.load(tenant, id, with: [key, KeySpace.pending(id)])
+        let (loaded, others) = try await table.load(tenant, id, with: [key, KeySpace.pending(id)] + Ledger.keys(node))
         var draft = Draft()
         draft.expect(loaded.specEntry)
         draft.expect(loaded.statusEntry)
         draft.compares.append(.modRevision(key, others[0]?.modRevision ?? .zero))
-        return (loaded, decode(others[0]), others[1] != nil, draft)
+        return Standing(
+            loaded: loaded, held: decode(others[0]), isQueued: others[1] != nil, ledger: try ledger(others[2...]),
+            draft: draft)
     }
 }

@@ -69,6 +69,8 @@ enum KeySpace {
     static func reservingNode(_ key: StoreKey) -> NodeID? {
         key.text.split(separator: "/").dropFirst().first.flatMap { NodeID(String($0)) }
     }
+    /// Rewritten whenever a VM with a required spread rule gets a node.
+    static let spread: StoreKey = "meta/spread"
     /// Rewritten whenever a node's reservations grow.
     static func reserved(_ node: NodeID) -> StoreKey { "node/\(node)/reserved" }
 

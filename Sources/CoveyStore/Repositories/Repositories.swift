@@ -36,6 +36,8 @@ package struct Repositories: Sendable {
     package let fencing: Fencing
     /// Changes of a VM's node.
     package let moves: Moves
+    /// Live migrations, as their targets see them.
+    package let takeovers: Takeovers
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
@@ -57,6 +59,7 @@ package struct Repositories: Sendable {
         trust = NodeTrust(core: core)
         fencing = Fencing(core: core)
         moves = Moves(core: core)
+        takeovers = Takeovers(core: core)
         placements = Placements(core: core)
         store = core.store
     }

@@ -42,6 +42,28 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
         return (loaded, Array(entries.dropFirst(2)))
     }
 
+    /// The resources that index entries name: each key ends with an id, and has the tenant as its value.
+    func load(indexed entries: [StoreEntry]) async throws -> (found: [Loaded<Resource>], setAside: [SetAside]) {
+        let keys = entries.compactMap { entry in
+            Identifier<Resource>(KeySpace.last(entry.key)).map {
+                [KeySpace.spec(entry.text, $0), KeySpace.status(entry.text, $0)]
+            }
+        }
+        let batch = 32
+        var (found, setAside) = ([Loaded<Resource>](), [SetAside]())
+        for start in stride(from: 0, to: keys.count, by: batch) {
+            let read = try await core.store.get(all: Array(keys[start...].prefix(batch).joined())).entries
+            for index in stride(from: 0, to: read.count, by: 2) {
+                do {
+                    if let loaded = try decode(read[index], read[index + 1]) { found.append(loaded) }
+                } catch let error as CoveyError {
+                    setAside.append(SetAside(key: keys[start + index / 2][0], reason: error.description))
+                }
+            }
+        }
+        return (found, setAside)
+    }
+
     /// Puts a resource together; nil where nothing is there. Errors: ``ErrorCode/corrupt``.
     func decode(_ specEntry: StoreEntry?, _ statusEntry: StoreEntry?) throws -> Loaded<Resource>? {
         guard let specEntry else {

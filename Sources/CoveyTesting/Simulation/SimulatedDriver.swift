@@ -43,6 +43,7 @@ package struct SimulatedDriver: PluggingVMMDriver {
             state.processes[plan.processName] = SimulatedHost.Process(
                 plan: plan, identity: identity, sharesMemory: plan.state?.template != nil,
                 guest: kept ?? SimulatedGuest())
+            if plan.awaitsMigration { return }
             state.ledger.append(.launched(plan.machine, plan.runGeneration))
         }
         if taken { throw CoveyError(.conflict, "process \(plan.processName) exists") }
@@ -78,7 +79,7 @@ extension SimulatedDriver: SharingVMMDriver {
 package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
     package let handle: MachineHandle
     package let events: AsyncStream<VMMEvent>
-    private let host: SimulatedHost
+    let host: SimulatedHost
     private let watch: Task<Void, Never>
 
     init(_ host: SimulatedHost, _ handle: MachineHandle, first: VMMEvent? = nil) {
@@ -108,6 +109,16 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
         let name = handle.processName
         host.change { state in
             guard var process = state.processes[name], process.exit == nil else { return }
+            let (machine, generation) = (process.plan.machine, process.plan.runGeneration)
+            if process.plan.awaitsMigration, !state.ledger.contains(.tookOver(machine, generation)) {
+                state.ledger.append(.tookOver(machine, generation))
+                if state.processes["vm-\(machine)-\(generation - 1)"]?.cpusRun == true {
+                    state.ledger.append(.diverged(machine, generation - 1))
+                }
+            }
+            if state.ledger.contains(.tookOver(machine, generation + 1)) {
+                state.ledger.append(.diverged(machine, generation))
+            }
             if !process.guest.booted {
                 process.guest.booted = true
                 state.ledger.append(.booted(process.plan.machine, process.plan.runGeneration))

@@ -40,6 +40,10 @@ package final class SimulatedHost: Sendable {
         case launched(MachineID, Int64)
         /// A guest's CPUs were let go for the first time.
         case booted(MachineID, Int64)
+        /// A run that has received its guest from the one before was let go.
+        case tookOver(MachineID, Int64)
+        /// A VMM was let go after another had taken over from it.
+        case diverged(MachineID, Int64)
         /// A VMM ended.
         case ended(MachineID, Int64)
     }
@@ -187,7 +191,10 @@ package final class SimulatedHost: Sendable {
                 highest[machine] = generation
             case .booted(let machine, let generation):
                 if living[machine] != generation { found.append("\(machine) boots \(generation) unlaunched") }
-            case .ended(let machine, _): living[machine] = nil
+            case .tookOver(let machine, let generation): (living[machine], highest[machine]) = (generation, generation)
+            case .diverged(let machine, let generation):
+                found.append("\(machine) continues \(generation) after a takeover")
+            case .ended(let machine, let generation): if living[machine] == generation { living[machine] = nil }
             }
         }
         return found

@@ -39,7 +39,8 @@ struct AvailabilityTests {
             }
         }
         try await heard("one\n")
-        try await a.succeed("vm", "migrate", "db", "--to", "b")
+        try await a.succeed("vm", "migrate", "db", "--to", "c", "--mode", "suspend")
+        try await a.succeed("vm", "migrate", "db", "--to", "b", "--mode", "live")
         let drain = try await a.run("node", "drain", "b")
         #expect(
             drain.code == 4 && drain.text.contains("moved to") && drain.text.contains("asks for another"), "\(drain)")

@@ -77,6 +77,122 @@ struct LongAvailabilityTests {
         }
     }
 
+    @Test("a controller that is killed after a fencing waits again, and a host that boots cut off starts nothing")
+    func successor() async throws {
+        try await LocalCluster.with { cluster in
+            let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+            try await cluster.form()
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            for node in ["a", "b"] { try await a.succeed("node", "cordon", node) }
+            try await a.succeed("vm", "create", "--name", "ha", "--ha", "busybox")
+            try await a.succeed("vm", "create", "--name", "kept", "--restart", "always", "busybox")
+            for node in ["a", "b"] { try await a.succeed("node", "uncordon", node) }
+            let (ha, kept) = (try await a.machine("ha"), try await a.machine("kept"))
+            try await RunLedger.watch(ha.metadata.id) {
+                try await c.powerOff()
+                try await eventually("the node is fenced", within: .seconds(120)) {
+                    try await a.run("events").text.contains("was fenced")
+                }
+                for host in [a, b] { try await host.stop(SIGKILL) }
+                try await Task.sleep(for: .seconds(15))
+                let restarted = ContinuousClock.now
+                for host in [a, b] { try await host.start() }
+                try await eventually("the VM has moved", within: .seconds(120)) {
+                    try await a.machine("ha").status.node != ha.status.node
+                }
+                #expect(restarted.duration(to: .now) > .seconds(14), "the successor must count the wait anew")
+                let moved = try await a.awaitRun(after: ha)
+                #expect(moved.status.runGeneration == ha.status.runGeneration + 1)
+
+                try await cutEtcd(of: [c], true)
+                try await c.start(waits: false)
+                try await Task.sleep(for: .seconds(20))
+                #expect(try RunLedger.vmms(of: kept.metadata.id) == [])
+                try await cutEtcd(of: [c], false)
+                #expect(try await a.awaitRun(after: kept).status.node == kept.status.node)
+                #expect(try RunLedger.vmms(of: ha.metadata.id) == [moved.status.pid])
+            }
+        }
+    }
+
+    @Test("a live migration survives the death of either daemon")
+    func interrupted() async throws {
+        try await LocalCluster.with { cluster in
+            let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+            try await cluster.form()
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await a.succeed("volume", "create", "data", "--size", "64M")
+            let count = "n=0; while :; do n=$((n+1)); echo $n; echo $n >> /data/f; sync; sleep 0.1; done"
+            try await a.succeed(
+                "run", "-d", "--name", "vm", "--node", "a", "--wait", "ready", "--volume", "data:/data", "--scratch",
+                "64M:/scratch", "busybox", "sh", "-c", count)
+            let id = try await a.machine("vm").metadata.id
+            try await RunLedger.watch(id) {
+                for (point, victim, owner) in [
+                    ("live.launched", b, a), ("live.sent", a, a), ("live.loaded", b, a), ("live.rebound", b, b),
+                ] {
+                    try await victim.stop()
+                    try await victim.start(faultPoint: point)
+                    try await eventually("the node is back", within: .seconds(120)) {
+                        try await victim.run("exec", "vm", "true").code == 0
+                    }
+                    async let migrated = c.run("vm", "migrate", "vm", "--to", "b", "--mode", "live")
+                    try await victim.ended()
+                    try await victim.start()
+                    #expect(try await (migrated.code == 0) == (owner.name == "b"), "\(point)")
+                    #expect(try await c.owner(of: "vm").name == owner.name, "\(point)")
+                    try await eventually("one VMM is left, and runs", within: .seconds(120)) {
+                        try await c.run("exec", "vm", "true").code == 0 && RunLedger.vmms(of: id).count == 1
+                    }
+                }
+                try await c.succeed("vm", "migrate", "vm", "--to", "c", "--mode", "live")
+                for lines in [try await c.succeed("exec", "vm", "cat", "/data/f"), try await c.succeed("logs", "vm")]
+                    .map(\.lines)
+                {
+                    #expect(lines.count > 100 && lines == (1...lines.count).map { "\($0)" })
+                }
+                for host in [a, b] {
+                    try await eventually("node \(host.name) has nothing of the VM", within: .seconds(90)) {
+                        try await runProgram("find", ["\(host.root)/vms", "-name", "\(id)*"]).lines.isEmpty
+                    }
+                }
+            }
+        }
+    }
+
+    @Test("the runbook: a working host is replaced, and a backup is restored")
+    func runbook() async throws {
+        try await LocalCluster.with { cluster in
+            let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+            try await cluster.form()
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            for node in ["a", "b"] { try await a.succeed("node", "cordon", node) }
+            try await a.succeed("vm", "create", "--name", "web", "busybox")
+            for node in ["a", "b"] { try await a.succeed("node", "uncordon", node) }
+            try await a.succeed("exec", "web", "sh", "-c", "echo kept > /dev/shm/f")
+            try await a.succeed("node", "drain", "c")
+            try await a.succeed("node", "rm", "c")
+            try await eventually("the host is on its own", within: .seconds(120)) {
+                try await c.run("node", "ls", "-q").lines == ["c"]
+            }
+            let joined = try await c.join(try await a.succeed("cluster", "token", "create", "-q").lines.joined())
+            try #require(joined.code == 0, "\(joined)")
+            try await cluster.awaitVoters(a)
+
+            let backup = "\(cluster.directory)/backup"
+            try await b.succeed("cluster", "backup", backup)
+            try await a.succeed("network", "create", "later")
+            for host in cluster.hosts { try await host.stop() }
+            let restored = try await a.shell(
+                "\(cluster.programs.covey) cluster restore \(backup) --replace --root \(a.root)")
+            try #require(restored.code == 0, "\(restored)")
+            for host in cluster.hosts { try await host.start() }
+            try await cluster.awaitVoters(c)
+            #expect(try await c.succeed("network", "ls", "-q").lines == ["default"])
+            #expect(try await c.succeed("exec", "web", "cat", "/dev/shm/f").text == "kept\n")
+        }
+    }
+
     @Test("PostgreSQL under write load is migrated ten times without losing a row or its client, and then fails over")
     func postgres() async throws {
         try await LocalCluster.with { cluster in

@@ -51,6 +51,7 @@ struct MembershipWait {
             } catch let error as CoveyError where error.code == .unavailable {
                 warnings = [error.message]
             }
+            // The daemons restart during a rotation, which would end a watch.
             try await Task.sleep(for: .milliseconds(500))
         }
         throw CoveyError(

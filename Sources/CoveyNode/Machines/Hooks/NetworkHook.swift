@@ -9,7 +9,8 @@ struct NetworkHook: PrestartHook, GuestConfigurationHook, PoststopHook {
     let networks: NetworkController
 
     func prestart(_ launch: inout Launch) async throws {
-        launch.plan.interfaces = try await networks.attach(launch.machine, isIsolated: launch.hasForeignAddresses)
+        launch.plan.interfaces = try await networks.attach(
+            launch.machine, for: launch.plan.user, isIsolated: launch.hasForeignAddresses)
         launch.undo.add { await networks.release(vm.id) }
         if !launch.plan.interfaces.isEmpty { launch.stopwatch.lap("network") }
         try vm.faults.reach("start.network")

@@ -53,7 +53,7 @@ final class OperationsHook: MessageHook, ReconcileHook {
         case .migrateMachine:
             guard let request = try await vm.store.load().pendingMigration else { return }
             let outcome = MigrationOutcome(request, error: CoveyError(.cancelled, "the migration was cancelled"))
-            try await vm.store.updateStatus { $0.migrated = outcome }
+            try await vm.store.updateStatus { if $0.migrated?.id != request.id { $0.migrated = outcome } }
         case .resumeMachine, .stopMachine, .killMachine, .deleteMachine, .buildImage, .deleteImage, .importKernel,
             .deleteKernel,
             .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot:

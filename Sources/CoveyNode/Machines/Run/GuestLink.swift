@@ -1,5 +1,6 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
+internal import CoveySystem
 internal import Synchronization
 
 /// Keeps a session with a run's guest agent for as long as it lives, and carries what it says to the worker.

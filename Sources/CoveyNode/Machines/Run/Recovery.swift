@@ -106,6 +106,14 @@ struct Recovery {
     private func reconcile(_ vmm: any RunningVMM, _ machine: VirtualMachine) async throws -> Bool {
         // The next run restores the saved memory, so this one must not continue as well.
         if machine.status.isKept { return true }
+        if let request = machine.spec.migration, request.isLive, let vmm = vmm as? any MigratingVMM {
+            // The target must be unable to take over before the guest continues here.
+            if machine.pendingMigration != nil {
+                try await vm.failMigration(
+                    request, CoveyError(.failure, "the daemon of the VM's node restarted", remedy: "try again"))
+            }
+            try await callVMM { try await vmm.abortSending() }
+        }
         if machine.status.suspended != nil || machine.beginsAsCopy {
             // The VMM was launched but never resumed. A restored run has the tools disk of the run that was saved.
             let (path, tools) = (vm.layout.runRecord(vm.id), vm.layout.tools(vm.id))

@@ -104,17 +104,10 @@ final class RunCleanup {
 
     /// The stored handle of a run, or one derived from the VM's id and the generation.
     func handle(of generation: Int64) -> MachineHandle {
-        let (layout, id) = (vm.layout, vm.id)
-        if case .handle(let handle) = HandleFile.read(layout.handle(id)), handle.runGeneration == generation {
+        if case .handle(let handle) = HandleFile.read(vm.layout.handle(vm.id)), handle.runGeneration == generation {
             return handle
         }
-        let plan = LaunchPlan(
-            machine: id, name: "", instance: vm.node.instance, runGeneration: generation, accelerator: .auto, cpus: 1,
-            memory: ByteCount(0), kernel: "", initramfs: "", disks: [], runFolder: layout.runFolder(id, generation),
-            memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id), user: 0)
-        return MachineHandle(
-            plan: plan, driver: drivers.all.first?.name ?? .qemu,
-            process: ProcessIdentity(pid: 0, startTime: 0, bootID: ""))
+        return MachineHandle(derivedFor: vm.id, generation, on: vm.node, driver: drivers.all.first?.name ?? .qemu)
     }
 
     private func drainOutput(_ run: ActiveRun) async {
@@ -156,6 +149,18 @@ final class RunCleanup {
                 status.conditions.clear(type)
             }
         }
+    }
+}
+
+extension MachineHandle {
+    /// Enough of a handle to destroy a run whose own is missing.
+    init(derivedFor id: MachineID, _ generation: Int64, on node: NodeContext, driver: DriverName) {
+        let layout = node.layout
+        let plan = LaunchPlan(
+            machine: id, name: "", instance: node.instance, runGeneration: generation, accelerator: .auto, cpus: 1,
+            memory: ByteCount(0), kernel: "", initramfs: "", disks: [], runFolder: layout.runFolder(id, generation),
+            memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id), user: 0)
+        self.init(plan: plan, driver: driver, process: ProcessIdentity(pid: 0, startTime: 0, bootID: ""))
     }
 }
 

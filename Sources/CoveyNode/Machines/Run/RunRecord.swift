@@ -64,11 +64,13 @@ package struct RunRecord: Hashable, Codable, Sendable {
         for index in spec.volumes.indices { spec.volumes[index].leaving = false }
     }
 
-    func write(to path: String) throws {
+    func encoded() throws -> [UInt8] {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
-        try writeFileAtomically(path, Array(try encoder.encode(self)))
+        return Array(try encoder.encode(self))
     }
+
+    func write(to path: String) throws { try writeFileAtomically(path, try encoded()) }
 
     /// Reads a record; nil where there is none. Errors: ``ErrorCode/corrupt``, ``ErrorCode/unsupported`` for a newer one.
     static func read(_ path: String) throws -> RunRecord? {

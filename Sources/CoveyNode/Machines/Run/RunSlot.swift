@@ -1,3 +1,4 @@
+internal import CoveySystem
 internal import Synchronization
 
 /// Holds a VM's current run. The worker writes it, and API calls read it.

@@ -46,7 +46,8 @@ final class RunStarter {
         do {
             let stopwatch = Stopwatch(vm.clock.uptime)
             let restored = try await memoryToRestore(machine)
-            guard let artifacts = try await preparation.awaitInputs(of: machine.withDevices(of: restored)) else {
+            guard let artifacts = try await preparation.awaitInputs(of: machine.withDevices(of: restored?.record))
+            else {
                 return false
             }
             stopwatch.lap("image")
@@ -138,7 +139,7 @@ final class RunStarter {
         let (machine, run) = try await vm.store.runs.begin(vm.id, slots: slots, keeping: restored?.record.devices)
         undo.add { [vm] in try await vm.store.removeRun(run.generation) }
         try vm.faults.reach("start.intent")
-        return (machine.withDevices(of: restored), run.generation)
+        return (machine.withDevices(of: restored?.record), run.generation)
     }
 
     private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> any RunningVMM {

@@ -89,20 +89,10 @@ final class StartPreparation {
 
     /// The launch plan, without the devices that hooks add.
     func plan(_ machine: VirtualMachine, _ prepared: Prepared, generation: Int64) async throws -> LaunchPlan {
-        let (id, layout, kernel) = (vm.id, vm.layout, prepared.artifacts.kernel)
-        let accelerator = try await drivers.accelerator(for: machine, on: prepared.driver)
-        let slot = try await vm.store.uidSlot()
-        var plan = LaunchPlan(
-            machine: id, name: machine.metadata.name, instance: vm.node.instance, runGeneration: generation,
-            accelerator: accelerator, cpus: machine.spec.cpus, memory: machine.spec.memory, kernel: kernel.elf,
-            initramfs: kernel.initramfs, disks: DiskPlan.system(root: prepared.disk, tools: kernel.tools),
-            diskLimit: machine.spec.diskLimit, runFolder: layout.runFolder(id, generation),
-            memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id),
-            consoleLimit: vm.settings.consoleLimit, user: vm.node.instance.user(slot: slot),
-            slots: machine.status.shape?.slots?.count ?? 0)
-        plan.kernelArguments = vm.settings.kernelArguments
-        plan.givesMemoryBack = machine.status.shape?.givesMemoryBack ?? false
-        return plan
+        LaunchPlan(
+            machine, on: vm.node, generation: generation,
+            accelerator: try await drivers.accelerator(for: machine, on: prepared.driver),
+            kernel: prepared.artifacts.kernel, root: prepared.disk, slot: try await vm.store.uidSlot())
     }
 
     /// A client decides how long `covey cp` lasts, so the wait has a deadline. Errors: ``ErrorCode/conflict`` after it.
@@ -117,5 +107,25 @@ final class StartPreparation {
             .conflict, "a disk of vm \(name) is still in use by covey cp after \(limit.text)",
             remedy: "wait for the copy to finish or interrupt it, then run: covey vm start \(name)",
             resource: ResourceReference("vm", name))
+    }
+}
+
+extension LaunchPlan {
+    /// The plan of a run, without the devices that hooks add.
+    init(
+        _ machine: VirtualMachine, on node: NodeContext, generation: Int64, accelerator: Accelerator,
+        kernel: StoredKernel, root: RootDisk, slot: Int
+    ) {
+        let (id, layout, shape) = (machine.metadata.id, node.layout, machine.status.shape)
+        self.init(
+            machine: id, name: machine.metadata.name, instance: node.instance, runGeneration: generation,
+            accelerator: accelerator, cpus: machine.spec.cpus, memory: machine.spec.memory, kernel: kernel.elf,
+            initramfs: kernel.initramfs, kernelArguments: node.settings.kernelArguments,
+            disks: DiskPlan.system(root: root, tools: kernel.tools), diskLimit: machine.spec.diskLimit,
+            runFolder: layout.runFolder(id, generation), memoryFile: layout.memoryFile(id, generation),
+            consoleLog: layout.console(id), consoleLimit: node.settings.consoleLimit,
+            user: node.instance.user(slot: slot), slots: shape?.slots?.count ?? 0)
+        givesMemoryBack = shape?.givesMemoryBack ?? false
+        if let shape { memoryPadding = shape.memoryPadding(under: accelerator) }
     }
 }

@@ -7,9 +7,9 @@ struct VMMigrateCommand: MachineVerb {
     static let configuration = CommandConfiguration(
         commandName: "migrate", abstract: "Move VMs to another node, with their disks and volumes.",
         discussion: """
-            A running VM is suspended, transferred and resumed: its processes and its connections to other VMs \
-            continue. With --mode cold it is shut down, and boots on the other node. After a failure or Ctrl-C it \
-            continues where it was.
+            A running VM is copied while it runs, and pauses only briefly: its processes and its connections to other \
+            VMs continue. With --mode suspend it pauses for the whole copy. With --mode cold it is shut down, and \
+            boots on the other node. After a failure or Ctrl-C it continues where it was.
 
             Example: covey vm migrate db --to berlin-2
             """)
@@ -30,8 +30,8 @@ struct VMMigrateCommand: MachineVerb {
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
         let asked = try await client.migrateMachine(name, to: to, mode: mode)
-        if mode == .auto, asked.mode == .cold {
-            Standard.error("covey: the driver of \(name) cannot move memory; using --mode cold\n")
+        if let reason = asked.notLive {
+            Standard.error("covey: \(name) cannot move live: \(reason); using --mode \(asked.mode.rawValue)\n")
         }
         if !global.quiet { Standard.error("covey: moving \(name) to node \(asked.node)\n") }
         return asked.mutation

@@ -62,6 +62,8 @@ struct FailoverSimulation {
     private var records: [Record]
     /// The node of each VM.
     private var bindings: [Int]
+    /// The VMs of each node.
+    private var bound: [[Int]]
     private var revision: Int64 = 0
     private var storeDownUntil = 0
     private var clusterHold: Timestamp?
@@ -79,6 +81,7 @@ struct FailoverSimulation {
         let count = nodes ?? Int.random(in: 3...5, using: &random)
         records = Array(repeating: Record(), count: count)
         bindings = Array(0..<count)
+        bound = bindings.map { [$0] }
         for _ in 0..<count { hosts.append(Host(rate: Double.random(in: 0.95...1.05, using: &random))) }
     }
 
@@ -180,7 +183,7 @@ struct FailoverSimulation {
             return
         }
         // Its view of its VMs lags.
-        if reaches(node), chance(0.1) { daemon.believed = bindings.indices.filter { bindings[$0] == node } }
+        if reaches(node), chance(0.1) { daemon.believed = bound[node] }
         hosts[node].daemon = daemon
         guard reaches(node), records[node].epoch == daemon.epoch, daemon.deadline > uptime(node) else { return }
         for vm in daemon.believed where hosts[node].running[vm] == nil {
@@ -237,10 +240,9 @@ struct FailoverSimulation {
 
     private mutating func control(_ index: Int) {
         let silent = records.indices.filter { records[$0].presentUntil <= now }
-        let occupied = Set(bindings)
         let suspects = records.indices.compactMap { node -> FailoverPlanner.Suspect? in
             let record = records[node]
-            guard record.presentUntil <= now || record.mark != nil, occupied.contains(node), let terms = record.terms
+            guard record.presentUntil <= now || record.mark != nil, !bound[node].isEmpty, let terms = record.terms
             else { return nil }
             return .init(nodeID(node), terms: terms, mark: record.mark.map { ($0, false) })
         }
@@ -253,8 +255,10 @@ struct FailoverSimulation {
         for node in plan.evacuate.map({ Int($0.low) }) {
             let targets = records.indices.filter { records[$0].presentUntil > now && records[$0].mark == nil }
             // One VM in each step, so that a controller may die, and a node return, between two of them.
-            guard !targets.isEmpty, let vm = bindings.firstIndex(of: node) else { continue }
+            guard !targets.isEmpty, !bound[node].isEmpty else { continue }
+            let vm = bound[node].removeFirst()
             bindings[vm] = targets[pick(0...targets.count - 1)]
+            bound[bindings[vm]].append(vm)
             failovers += 1
             trace = trace &* 31 &+ now
         }

@@ -1,0 +1,164 @@
+"""Live migration and replication between the nodes of scripts/local-cluster."""
+
+import contextlib
+import json
+import re
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from .cluster import LocalCluster
+from .figures import Figure, against
+from .rawqemu import initramfs
+
+IDLE_INIT = b"#include <unistd.h>\nint main(void) { for (;;) pause(); }\n"
+
+
+class BareQEMU:
+    """An idle guest with the memory and the root disk's size of a default VM, and a QMP connection."""
+
+    def __init__(self, monitor: socket.socket) -> None:
+        self.stream = monitor.makefile("rw")
+        self.events: list[Any] = []
+        self.stream.readline()
+        self.call("qmp_capabilities")
+
+    def call(self, command: str, arguments: object = None) -> None:
+        self.stream.write(json.dumps({"execute": command, "arguments": arguments or {}}) + "\n")
+        self.stream.flush()
+        while "event" in (message := json.loads(self.stream.readline())):
+            self.events.append(message)
+        if "error" in message:
+            raise SystemExit(f"error: bare QEMU refused {command}: {message['error']}")
+
+    def wait(self, name: str, status: str | None = None) -> float:
+        """The time of an event, in seconds."""
+        while True:
+            for event in self.events:
+                if event["event"] == name and event.get("data", {}).get("status") == status:
+                    self.events.remove(event)
+                    return float(event["timestamp"]["seconds"] + event["timestamp"]["microseconds"] / 1e6)
+            self.events.append(json.loads(self.stream.readline()))
+
+    def enable(self, *names: str) -> None:
+        self.call("migrate-set-capabilities", {"capabilities": [{"capability": name, "state": True} for name in names]})
+
+
+@contextlib.contextmanager
+def bare_qemu(directory: str, name: str, kernel: str, *more: str) -> Iterator[BareQEMU]:
+    disk = Path(f"{directory}/{name}.raw")
+    with disk.open("wb") as file:
+        file.truncate(8 << 30)
+    ours, theirs = socket.socketpair()
+    ours.settimeout(120)
+    options = f"""-machine microvm,rtc=on,memory-backend=mem0 -bios qboot.rom -accel tcg,thread=multi -cpu max -nodefaults
+        -m {(512 << 20) + 8192}B -object memory-backend-memfd,id=mem0,size={(512 << 20) + 8192} -display none
+        -kernel {kernel} -initrd {directory}/idle.cpio -append quiet -device virtio-blk-device,drive=disk
+        -blockdev driver=raw,node-name=disk,discard=unmap,file.driver=file,file.discard=unmap,file.filename={disk}
+        -chardev socket,id=qmp,fd={theirs.fileno()} -mon chardev=qmp,mode=control"""
+    with subprocess.Popen(["qemu-system-x86_64", *options.split(), *more], pass_fds=[theirs.fileno()]) as process:
+        try:
+            yield BareQEMU(ours)
+        finally:
+            process.kill()
+            ours.close()
+            theirs.close()
+
+
+def bare_downtime(directory: str, kernel: str) -> float:
+    """Milliseconds from STOP to RESUME, with the same commands as Covey, over Unix sockets."""
+    disks, memory = {"path": f"{directory}/nbd"}, f"unix:{directory}/memory"
+    with (
+        bare_qemu(directory, "source", kernel) as source,
+        bare_qemu(directory, "target", kernel, "-S", "-incoming", "defer") as target,
+    ):
+        # The guest boots.
+        time.sleep(4)
+        target.enable("events", "late-block-activate")
+        target.call("nbd-server-start", {"addr": {"type": "unix", "data": disks}})
+        target.call("block-export-add", {"type": "nbd", "id": "disk", "node-name": "disk", "writable": True})
+        target.call("migrate-incoming", {"uri": memory})
+        server = {"type": "unix", **disks}
+        source.call(
+            "blockdev-add", {"driver": "nbd", "node-name": "far", "export": "disk", "discard": "unmap", "server": server}
+        )
+        source.call(
+            "blockdev-mirror",
+            {"job-id": "mirror", "device": "disk", "target": "far", "sync": "full", "copy-mode": "write-blocking"},
+        )
+        source.wait("BLOCK_JOB_READY")
+        source.enable("events", "pause-before-switchover")
+        source.call("migrate-set-parameters", {"downtime-limit": 30, "max-bandwidth": 1 << 40})
+        source.call("migrate", {"uri": memory})
+        source.wait("MIGRATION", "pre-switchover")
+        source.call("block-job-cancel", {"device": "mirror"})
+        source.wait("BLOCK_JOB_COMPLETED")
+        source.call("migrate-continue", {"state": "pre-switchover"})
+        target.wait("MIGRATION", "completed")
+        target.call("nbd-server-stop")
+        target.call("cont")
+        return (target.wait("RESUME") - source.wait("STOP")) * 1000
+
+
+def migration(_: None, rounds: int, programs: str) -> list[Figure]:
+    """The pause of an idle VM's live migration, as its source logs it. Reference: bare QEMU."""
+    with LocalCluster(programs) as cluster:
+        directory = cluster.directory
+        cluster.covey("a", "vm", "create", "--name", "bench", "--node", "a", "busybox")
+        kernels = Path(f"{directory}/a/kernels")
+        subprocess.run(["gcc", "-static", "-xc", "-o", f"{directory}/idle", "-"], input=IDLE_INIT, check=True)
+        archive = initramfs(next(kernels.glob("*/initramfs*")), Path(f"{directory}/idle").read_bytes())
+        Path(f"{directory}/idle.cpio").write_bytes(archive)
+
+        def downtime(source: str, target: str) -> float:
+            cluster.covey("a", "vm", "migrate", "bench", "--to", target, "--mode", "live")
+            return float(re.findall(r"downtime-ms=(\d+)", Path(f"{directory}/{source}.log").read_text())[-1])
+
+        pairs = [
+            (downtime(source, target), bare_downtime(directory, str(next(kernels.glob("*/vmlinux*")))))
+            for source, target in ["ab", "ba"] * rounds
+        ]
+    ours, bare = zip(*pairs, strict=True)
+    return [against("migration-downtime", ours, bare, "ms", "bare QEMU", goal="3")]
+
+
+def replication(_: None, rounds: int, programs: str) -> list[Figure]:
+    """What the replica's node receives from the network after a guest has written. Reference: the written bytes."""
+    with LocalCluster(programs) as cluster:
+        cluster.covey("a", "node", "cordon", "b")
+        cluster.covey("a", "node", "cordon", "c")
+        cluster.covey("a", "vm", "create", "--name", "bench", "--ha", "--replicate", "2s", "busybox")
+        cluster.covey("a", "node", "uncordon", "b")
+        cluster.covey("a", "exec", "bench", "sh", "-c", "dd if=/dev/urandom of=/old bs=1M count=128 2>/dev/null; sync")
+
+        def received() -> float:
+            """Waits for a replica of this moment. Returns the megabytes that node b has received so far."""
+            now = datetime.now(UTC)
+            for _attempt in range(240):
+                taken = cluster.inspect("bench")["status"].get("replica", {}).get("takenAt")
+                if taken and datetime.fromisoformat(taken) > now:
+                    link = json.loads(cluster.script("in", "b", "ip", "-j", "-s", "link", "show", "eth0"))[0]
+                    return float(link["stats64"]["rx"]["bytes"] / 1e6)
+                time.sleep(0.5)
+            raise SystemExit("error: the VM gets no replica")
+
+        def traffic(mebibytes: int) -> float:
+            before = received()
+            write = f"dd if=/old of=/new bs=1M count={mebibytes} conv=notrunc,fsync 2>/dev/null"
+            cluster.covey("a", "exec", "bench", "sh", "-c", write)
+            return received() - before
+
+        return [
+            against(
+                f"replication-{size}",
+                [traffic(size) for _round in range(rounds)],
+                [(size << 20) / 1e6] * rounds,
+                "MB",
+                "the written bytes",
+            )
+            for size in (4, 16, 64)
+        ]

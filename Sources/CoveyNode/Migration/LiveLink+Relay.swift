@@ -1,0 +1,83 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveySystem
+
+extension LiveLink {
+    private static let silenceLimit = Duration.seconds(20)
+
+    /// Runs `body`, and tells the other side every second that this one is still there.
+    func keptAlive(_ clock: NodeClock, _ body: @escaping @Sendable () async throws -> Void) async throws {
+        try await alongside(body) {
+            while true {
+                try await send(.alive)
+                try await clock.sleep(.seconds(1))
+            }
+        }
+    }
+
+    /// The next part that is not for a VMM. Those before it are written to `channels`.
+    func receive(relayingTo channels: [ByteStream] = []) async throws -> LivePart {
+        try await withStallLimit(Self.silenceLimit, "the other node") { progressed in
+            while let part = try await next() {
+                progressed()
+                switch part {
+                case .alive: continue
+                case .relayed(let channel, let bytes) where channels.indices.contains(channel):
+                    try await channels[channel].write(bytes)
+                default: return part
+                }
+            }
+            throw CoveyError(.unavailable, "the migration was interrupted")
+        }
+    }
+
+    /// Errors: ``ErrorCode/corrupt`` if the next part is another.
+    func expect(_ part: LivePart, relayingTo channels: [ByteStream] = []) async throws {
+        guard try await receive(relayingTo: channels) == part else { throw Self.unexpected }
+    }
+
+    /// The next part of the files, which the other VMM's last words may precede.
+    func receiveCopy() async throws -> CopyPart {
+        while true {
+            switch try await receive() {
+            case .copy(let part): return part
+            case .relayed: continue
+            default: throw Self.unexpected
+            }
+        }
+    }
+
+    /// Sends what a VMM writes to a channel, until it closes that.
+    func forward(_ channels: [ByteStream], _ index: Int) async throws {
+        while case let bytes = try await channels[index].read(limit: 256 << 10), !bytes.isEmpty {
+            try await send(.relayed(channel: index, bytes))
+        }
+    }
+
+    /// Forwards the channels of the disks.
+    func forwardDisks(_ channels: [ByteStream]) async throws {
+        try await withThrowingDiscardingTaskGroup { group in
+            for index in channels.indices.dropFirst() { group.addTask { try await forward(channels, index) } }
+        }
+    }
+
+    static var unexpected: CoveyError { CoveyError(.corrupt, "the other node sent an unexpected part of a migration") }
+}
+
+/// Runs `main`, and `background` for at most as long. The first error of either ends both.
+func alongside(
+    _ main: @escaping @Sendable () async throws -> Void, _ background: @escaping @Sendable () async throws -> Void
+) async throws {
+    try await withThrowingTaskGroup(of: Bool.self) { group in
+        group.addTask {
+            try await main()
+            return true
+        }
+        group.addTask {
+            try await background()
+            return false
+        }
+        defer { group.cancelAll() }
+        while try await group.next() == false {}
+    }
+}

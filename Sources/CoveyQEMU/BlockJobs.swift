@@ -1,0 +1,100 @@
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+
+/// The block jobs of one purpose, with their target nodes. Source: QEMU, qapi/job.json.
+struct BlockJobs: Sendable {
+    let client: QMPClient
+    /// Begins the names of the jobs and the nodes.
+    let prefix: String
+
+    func target(_ index: Int) -> String { "\(prefix)\(index)" }
+
+    func job(_ index: Int) -> String { "\(target(index))-job" }
+
+    func list() async throws -> [JSONValue] {
+        try await client.list("query-jobs").filter { $0["id"]?.text?.hasPrefix(prefix) == true }
+    }
+
+    /// Errors: ``ErrorCode/failure`` if a job has failed.
+    static func check(_ jobs: [JSONValue]) throws {
+        guard let failure = jobs.lazy.compactMap({ $0["error"]?.text }).first else { return }
+        throw CoveyError(.failure, "QEMU cannot copy a disk: \(failure)")
+    }
+
+    /// Waits until every job has a status. Errors: a job's; ``ErrorCode/deadline`` on a stall.
+    func wait(for status: String, report: @escaping @Sendable (Int64, Int64) -> Void = { _, _ in }) async throws {
+        try await withStallLimit(.seconds(300), "the copy of a disk") { progressed in
+            var last: [JSONValue] = []
+            try await client.wait { () async throws -> Void? in
+                let jobs = try await list()
+                try Self.check(jobs)
+                func sum(_ field: String) -> Int64 { jobs.reduce(0) { $0 &+ ($1[field]?.whole ?? 0) } }
+                report(sum("current-progress"), sum("total-progress"))
+                if jobs != last { progressed() }
+                last = jobs
+                return jobs.allSatisfy { $0["status"]?.text == status } ? () : nil
+            }
+        }
+    }
+
+    /// Cancels the jobs, and removes them and their nodes. Idempotent.
+    func remove() async throws {
+        for job in try await list() where job["status"]?.text != "concluded" {
+            // One that has just ended refuses.
+            _ = try? await client.execute("job-cancel", .object(["id": job["id"] ?? .null]))
+        }
+        let ended = try await withDeadline(.seconds(60), "ending a disk copy") {
+            try await client.wait { () async throws -> [JSONValue]? in
+                let jobs = try await list()
+                return jobs.allSatisfy { $0["status"]?.text == "concluded" } ? jobs : nil
+            }
+        }
+        for job in ended { try await client.execute("job-dismiss", .object(["id": job["id"] ?? .null])) }
+        for node in try await client.list("query-named-block-nodes", .object(["flat": .bool(true)])) {
+            guard let name = node["node-name"]?.text, name.hasPrefix(prefix) else { continue }
+            try await client.execute("blockdev-del", .object(["node-name": .string(name)]), within: .seconds(60))
+        }
+    }
+}
+
+/// A disk of the guest, as QEMU reports it.
+struct GuestDisk: Sendable {
+    let serial: String
+    let node: String
+    let size: Int64
+    let isWritable: Bool
+    let bitmaps: [String]
+}
+
+extension QMPClient {
+    func disks() async throws -> [GuestDisk] {
+        var disks: [GuestDisk] = []
+        for device in try await list("query-block") {
+            guard let path = device["qdev"]?.text, let medium = device["inserted"],
+                let node = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole
+            else { continue }
+            let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
+            let serial = try await execute(
+                "qom-get", .object(["path": .string(absolute), "property": .string("serial")]))
+            var bitmaps: [String] = []
+            if case .array(let all)? = medium["dirty-bitmaps"] { bitmaps = all.compactMap { $0["name"]?.text } }
+            disks.append(
+                GuestDisk(
+                    serial: serial.text ?? "", node: node, size: size, isWritable: medium["ro"] != .bool(true),
+                    bitmaps: bitmaps))
+        }
+        return disks
+    }
+
+    /// The disks with these serial numbers, in their order. Errors: ``ErrorCode/notFound``.
+    func disks(_ serials: [String]) async throws -> [GuestDisk] {
+        let all = try await disks()
+        return try serials.map { serial in
+            guard let disk = all.first(where: { $0.serial == serial }) else {
+                throw CoveyError(.notFound, "the VM has no disk \(serial)")
+            }
+            return disk
+        }
+    }
+}

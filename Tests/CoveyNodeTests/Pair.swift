@@ -1,0 +1,127 @@
+import CoveyModel
+import CoveyStorage
+import CoveyStore
+import CoveySystem
+import CoveyTesting
+import Testing
+
+@testable import CoveyNode
+
+/// Calls the other rig's agent directly.
+private struct DirectPeers: MachinePeers {
+    let from: NodeID
+    let other: Rig
+
+    private var receiver: any MachineReceiver {
+        get throws {
+            guard let agent = other.current else { throw CoveyError(.unavailable, "the other node is down") }
+            return agent.receiver
+        }
+    }
+
+    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) -> NodeID { other.node }
+
+    func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
+        try await receiver.prepare(for: machine, restoring: run)
+    }
+
+    func send(_ header: CopyHeader, to node: NodeID, _ produce: @Sendable (CopySink) async throws -> Void) async throws
+    {
+        let (stream, sink) = AsyncStream<CopyPart>.makeStream()
+        try await produce { sink.yield($0) }
+        sink.yield(.end)
+        sink.finish()
+        var parts = stream.makeAsyncIterator()
+        do { try await receiver.receive(header, from: from) { await parts.next() } } catch is FaultInjected {
+            throw CoveyError(.unavailable, "the other node has died")
+        }
+    }
+
+    func migrate<T: Sendable>(
+        _ header: CopyHeader, to node: NodeID, _ body: @escaping @Sendable (LiveLink) async throws -> T
+    ) async throws -> T {
+        let (there, back) = (Wire(), Wire())
+        let target = Task { [receiver = try receiver] in
+            do {
+                try await receiver.takeOver(header, from: from, over: LiveLink(send: back.send, next: there.next))
+                back.end()
+            } catch { back.end(error is FaultInjected ? CoveyError(.unavailable, "the other node has died") : error) }
+        }
+        let result: Result<T, any Error>
+        do { result = .success(try await body(LiveLink(send: there.send, next: back.next))) } catch {
+            result = .failure(error)
+        }
+        there.end()
+        await target.value
+        return try result.get()
+    }
+}
+
+/// One direction of a connection.
+private struct Wire: Sendable {
+    private let parts = AsyncThrowingStream<LivePart, any Error>.makeStream()
+
+    @Sendable func send(_ part: LivePart) { parts.continuation.yield(part) }
+    @Sendable func next() async throws -> LivePart? { try await parts.stream.first { _ in true } }
+    func end(_ error: (any Error)? = nil) { parts.continuation.finish(throwing: error) }
+}
+
+/// Two nodes, and on the first a running VM with a volume.
+struct Pair: Sendable {
+    let a: Rig
+    let b: Rig
+    let id: MachineID
+    let volume: VolumeID
+
+    static func with(
+        faults: FaultPoints = FaultPoints(), _ change: @escaping @Sendable (inout MachineSpec) -> Void = { _ in },
+        _ body: @escaping @Sendable (Pair) async throws -> Void
+    ) async throws {
+        try await Rig.with { a in
+            let b = try Rig(besides: a)
+            for (rig, name) in [(a, "a"), (b, "b")] {
+                try await a.repositories.nodes.register(.simulated(name, id: rig.node))
+            }
+            do {
+                try a.start(faults: faults, peers: DirectPeers(from: a.node, other: b))
+                try b.start(faults: faults, peers: DirectPeers(from: b.node, other: a))
+                let made = try await a.repositories.volumes.create(
+                    .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: a.node, requestID: "data")
+                _ = try await a.wait(made.operation)
+                let volume = made.volume.metadata.id
+                let (machine, created) = try await a.create("web") {
+                    $0.volumes = [VolumeMount(volume: "data", volumeID: volume, path: "/data")]
+                    change(&$0)
+                }
+                _ = try await a.wait(created)
+                try writeFileAtomically(a.layout.disk(machine.metadata.id), Array("written".utf8))
+                try await body(Pair(a: a, b: b, id: machine.metadata.id, volume: volume))
+            } catch {
+                await b.kill()
+                throw error
+            }
+            await b.kill()
+        }
+    }
+
+    func restartAgents() async throws {
+        for rig in [a, b] { await rig.kill() }
+        try b.start(peers: DirectPeers(from: b.node, other: a))
+        try a.start(peers: DirectPeers(from: a.node, other: b))
+    }
+
+    func migrate(to target: Rig, _ mode: MigrationMode = .suspend) async throws -> CoveyModel.Operation {
+        let request = MigrationRequest(id, to: target.node, mode: mode)
+        return try #require(try await a.want(id, .migrateMachine) { $0.migration = request })
+    }
+
+    /// Expects the VM to run once, on a node that has its data.
+    func expectIntact(on rig: Rig, boots: Int = 1) async throws {
+        try await a.wait(id, "it runs") { $0?.status.phase == .running && $0?.status.node == rig.node }
+        #expect(try readText(rig.layout.disk(id)) == "written")
+        #expect(try readFile("\(rig.folder)/volumes/\(volume)").starts(with: "ext4".utf8))
+        #expect(try await a.repositories.volumes.get(volume).status.node == rig.node)
+        #expect(a.host.living(id).count == 1 && a.host.violations() == [])
+        #expect(a.host.ledger.count { if case .booted(id, _) = $0 { true } else { false } } == boots)
+    }
+}
