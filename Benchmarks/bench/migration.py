@@ -19,7 +19,7 @@ IDLE_INIT = b"#include <unistd.h>\nint main(void) { for (;;) pause(); }\n"
 
 
 class BareQEMU:
-    """An idle guest with the memory and the root disk's size of a default VM, and a QMP connection."""
+    """An idle guest with the memory and the disk size of the measured VM, and a QMP connection."""
 
     def __init__(self, monitor: socket.socket) -> None:
         self.stream = monitor.makefile("rw")
@@ -108,7 +108,7 @@ def migration(_: None, rounds: int, programs: str) -> list[Figure]:
     """The pause of an idle VM's live migration, as its source logs it. Reference: bare QEMU."""
     with LocalCluster(programs) as cluster:
         directory = cluster.directory
-        cluster.covey("a", "vm", "create", "--name", "bench", "--node", "a", "busybox")
+        cluster.covey("a", "vm", "create", "--name", "bench", "--node", "a", "--memory", "512M", "busybox")
         kernels = Path(f"{directory}/a/kernels")
         subprocess.run(["gcc", "-static", "-xc", "-o", f"{directory}/idle", "-"], input=IDLE_INIT, check=True)
         archive = initramfs(next(kernels.glob("*/initramfs*")), Path(f"{directory}/idle").read_bytes())
