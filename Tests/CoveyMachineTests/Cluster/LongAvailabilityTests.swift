@@ -183,6 +183,8 @@ struct LongAvailabilityTests {
             try await b.succeed("cluster", "backup", backup)
             try await a.succeed("network", "create", "later")
             for host in cluster.hosts { try await host.stop() }
+            // The nodes count as present until their leases end.
+            try await Task.sleep(for: .seconds(15))
             let restored = try await a.shell(
                 "\(cluster.programs.covey) cluster restore \(backup) --replace --root \(a.root)")
             try #require(restored.code == 0, "\(restored)")
