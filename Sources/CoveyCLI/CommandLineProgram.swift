@@ -100,6 +100,7 @@ struct RootCommand: AsyncParsableCommand {
                     ]),
                 CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
                 CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),
+                CommandGroup(name: "Team", subcommands: [TenantCommand.self, QuotaCommand.self, AuditCommand.self]),
                 CommandGroup(
                     name: "System",
                     subcommands: [

@@ -48,7 +48,14 @@ struct GlobalOptions: ParsableArguments, Sendable {
         _ = try Tenant(name)
         let endpoint = try endpoint
         if verbose { Standard.error("covey: \(endpoint), tenant \(name)\n") }
-        return try await CoveyClient.connect(to: endpoint, tenant: name, body)
+        return try await CoveyClient.connect(to: endpoint, tenant: name) { client in
+            let result = try await body(client)
+            // Afterwards, since the first resource creates its tenant.
+            if name != Tenant.standard.description, await client.lacksTenant() {
+                Standard.error("warning: tenant \(name) does not exist; see covey tenant ls\n")
+            }
+            return result
+        }
     }
 }
 

@@ -4,8 +4,8 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 extension CoveyClient {
-    /// A join tries up to five voters, and a removal waits for etcd.
-    private var membershipOptions: CallOptions {
+    /// For calls that wait for other nodes or for etcd.
+    var longOptions: CallOptions {
         var options = options
         options.timeout = .seconds(120)
         return options
@@ -14,7 +14,7 @@ extension CoveyClient {
     /// Asks the daemon to form a cluster; it restarts.
     package func initCluster(advertise: String) async throws {
         _ = try await repeatable {
-            try await cluster.initialize(.with { $0.advertise = advertise }, options: membershipOptions)
+            try await cluster.initialize(.with { $0.advertise = advertise }, options: longOptions)
         }
     }
 
@@ -23,18 +23,18 @@ extension CoveyClient {
         let request = Covey_V1_JoinClusterRequest.with {
             ($0.advertise, $0.token, $0.peers) = (advertise, token, peers)
         }
-        _ = try await repeatable { try await cluster.join(request, options: membershipOptions) }
+        _ = try await repeatable { try await cluster.join(request, options: longOptions) }
     }
 
     /// Asks the daemon to leave its cluster; it restarts.
     package func leaveCluster() async throws {
-        _ = try await repeatable { try await cluster.leave(.init(), options: membershipOptions) }
+        _ = try await repeatable { try await cluster.leave(.init(), options: longOptions) }
     }
 
     /// Removes another node. `force` confirms that its host is off.
     package func removeNode(_ name: String, force: Bool) async throws {
         let request = Covey_V1_RemoveNodeRequest.with { ($0.name, $0.force) = (name, force) }
-        _ = try await repeatable { try await cluster.removeNode(request, options: membershipOptions) }
+        _ = try await repeatable { try await cluster.removeNode(request, options: longOptions) }
     }
 
     /// Suspends fencing and failover for a time; zero ends a hold.
@@ -42,7 +42,7 @@ extension CoveyClient {
         let request = Covey_V1_HoldClusterRequest.with {
             $0.duration = Google_Protobuf_Duration(milliseconds: duration.wholeMilliseconds)
         }
-        _ = try await repeatable { try await cluster.hold(request, options: membershipOptions) }
+        _ = try await repeatable { try await cluster.hold(request, options: longOptions) }
     }
 
     /// Asks for a VM to be moved; nil lets the scheduler choose. Returns the target, the mode that is used, and why
@@ -80,7 +80,7 @@ extension CoveyClient {
 
     /// Begins to replace the cluster's CA.
     package func rotateCA() async throws {
-        _ = try await once { try await cluster.rotateCA(.init(), options: membershipOptions) }
+        _ = try await once { try await cluster.rotateCA(.init(), options: longOptions) }
     }
 
     /// The daemon's view of its cluster.
@@ -90,7 +90,7 @@ extension CoveyClient {
 
     /// The daemon's tests of the way to the other nodes; empty outside a cluster.
     package func checkPeers() async throws -> [Finding] {
-        try await once { try await cluster.checkPeers(.init(), options: membershipOptions) }.items.map {
+        try await once { try await cluster.checkPeers(.init(), options: longOptions) }.items.map {
             Finding($0.check, $0.passed ? .pass : .failure, $0.message, remedy: $0.hasRemedy ? $0.remedy : nil)
         }
     }

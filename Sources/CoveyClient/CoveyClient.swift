@@ -35,6 +35,8 @@ package struct CoveyClient: Sendable {
     let shells: Covey_V1_Shells.Client<Transport>
     let streams: Covey_V1_Streams.Client<Transport>
     let events: Covey_V1_Events.Client<Transport>
+    let tenants: Covey_V1_Tenants.Client<Transport>
+    let audit: Covey_V1_Audit.Client<Transport>
 
     /// Runs `body` with a connection, which is cut behind it.
     ///
@@ -90,6 +92,8 @@ package struct CoveyClient: Sendable {
         shells = .init(wrapping: client)
         streams = .init(wrapping: client)
         events = .init(wrapping: client)
+        tenants = .init(wrapping: client)
+        audit = .init(wrapping: client)
     }
 
     /// A new request id.

@@ -64,6 +64,7 @@ package struct Controllers: Sendable {
                 }
             }
             group.addTask {
+                try await repositories.tenants.migrate()
                 while true {
                     try await clock.sleep(clock.elapsed() + Self.pruneInterval)
                     try await repositories.operations.prune()

@@ -196,6 +196,10 @@ package struct Daemon: Sendable {
         try await agent.spool.sweep()
         let access = RegistryAccess(folder: paths.credentials, settings: registries)
         try await access.sweep(keeping: try await repositories.images.awaitedAccess())
+        let anchor = try await repositories.nodes.auditHead(of: identity.node)
+        let audit = try await pool.run { [logger] in
+            try AuditLog(directory: paths.audit, node: nodeName, anchor: anchor, now: now, logger: logger)
+        }
         let server = try APIServer(
             settings: serverSettings(identity, host), repositories: repositories,
             gateway: LocalGateway(
@@ -204,7 +208,7 @@ package struct Daemon: Sendable {
             ids: ids,
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])
-            }, controls: controls, cluster: cluster, peers: peers, logger: logger)
+            }, controls: controls, cluster: cluster, peers: peers, audit: audit, logger: logger)
         try await makeDefaultNetwork(networking.host, repositories)
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
         let report = NodeReport(
@@ -240,6 +244,7 @@ package struct Daemon: Sendable {
         loops += [
             { try await state.store.run() }, { try await state.store.compactRegularly() },
             { try await controllers.run() }, { try await agent.run() },
+            { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
         if let peers, let own = cluster.identity {
             let certificates = CertificateController(

@@ -42,6 +42,9 @@ package struct DaemonPaths: Hashable, Sendable {
         NodeLayout(machines: machines, run: run, uploads: "\(images)/.uploads")
     }
 
+    /// The audit log.
+    package var audit: String { "\(state)/audit" }
+
     /// Callers' credentials until their pulls have ended.
     package var credentials: String { "\(run)/credentials" }
 

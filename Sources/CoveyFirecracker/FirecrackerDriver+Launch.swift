@@ -169,7 +169,8 @@ extension FirecrackerDriver {
     static func limits(_ plan: LaunchPlan) -> ResourceLimits {
         let overhead = ByteCount.mebibytes(128).bytes + plan.memory.bytes / 128
         return ResourceLimits(
-            memory: ByteCount(plan.memory.bytes + overhead), tasks: plan.cpus + 16, openFiles: 4096)
+            memory: ByteCount(plan.memory.bytes + overhead), tasks: plan.cpus + 16, cpus: plan.cpuLimit, openFiles: 4096
+        )
     }
 
     /// Waits until Firecracker answers. Returns its version.

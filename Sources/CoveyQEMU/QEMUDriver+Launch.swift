@@ -132,7 +132,8 @@ extension QEMUDriver {
         let tables = plan.memory.bytes / 128
         // A thread a CPU, up to 64 for the disks, and a handful of QEMU's own.
         return ResourceLimits(
-            memory: ByteCount(plan.memory.bytes + overhead + cache + tables), tasks: plan.cpus + 96, openFiles: 1024)
+            memory: ByteCount(plan.memory.bytes + overhead + cache + tables), tasks: plan.cpus + 96,
+            cpus: plan.cpuLimit, openFiles: 1024)
     }
 
     /// What QEMU said before it ended, with the files' names instead of descriptors.

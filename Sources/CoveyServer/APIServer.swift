@@ -18,6 +18,7 @@ package final class APIServer: Sendable {
     private let shutdown = ShutdownSignal()
     private let health: HealthStatus
     private let limiter: CallLimiter
+    private let audit: AuditLog?
 
     /// Makes a server; it touches nothing until ``run(onReady:)``.
     ///
@@ -30,11 +31,12 @@ package final class APIServer: Sendable {
     ///   - controls: What may be asked of this process.
     ///   - cluster: This host's membership.
     ///   - peers: Where calls for other nodes are forwarded.
+    ///   - audit: Where calls are recorded.
     package init(
         settings: ServerSettings, repositories: Repositories, gateway: any NodeGateway, ids: IdentifierSource,
         storeConditions: @escaping @Sendable () -> [Condition] = { [] },
         controls: DaemonControls = DaemonControls(), authorizer: any Authorizer = SocketAuthorizer(),
-        cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, logger: Logger
+        cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) throws {
         var context = ServiceContext(
             repositories: repositories, gateway: gateway, settings: settings, ids: ids,
@@ -44,6 +46,7 @@ package final class APIServer: Sendable {
         let start = ContinuousClock.now
         limiter = CallLimiter(settings.rateLimit) { ContinuousClock.now - start }
         self.authorizer = authorizer
+        self.audit = audit
         self.logger = logger
         descriptors = try APIDescriptors()
         health = HealthStatus(services: descriptors.services)
@@ -149,7 +152,8 @@ package final class APIServer: Sendable {
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
             callers: callers, authorizer: authorizer, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
-            limiter: limiter, shutdown: shutdown, peers: context.peers, logger: logger)
+            limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, logger: logger)
+        let auditing: [any RegistrableRPCService] = audit.map { [AuditService(context: context, log: $0)] } ?? []
         return GRPCServer(
             transport: transport,
             services: [
@@ -161,7 +165,8 @@ package final class APIServer: Sendable {
                 MonitoringService(context), NodeService(context), SystemService(context), StreamService(context),
                 EventService(context), HealthService(health),
                 ClusterService(context: context), ReflectionService(descriptors),
-            ] + extra, interceptors: [chain])
+                TenantService(repositories: context.repositories),
+            ] + auditing + extra, interceptors: [chain])
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {

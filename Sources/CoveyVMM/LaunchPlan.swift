@@ -86,6 +86,8 @@ package struct LaunchPlan: Hashable, Sendable {
     package var givesMemoryBack = false
     /// What the guest gets in addition to ``memory``.
     package var memoryPadding = ByteCount(0)
+    /// How many CPUs' worth of time the VMM may use; nil is unlimited.
+    package var cpuLimit: Double?
     /// Whether the guest comes from another VMM: ``MigratingVMM/beginReceiving(_:)``.
     package var awaitsMigration = false
 

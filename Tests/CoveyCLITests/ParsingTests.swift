@@ -22,6 +22,8 @@ import Testing
         ["system", "move", "--to", "sqlite"], ["system", "log-level", "debug"],
         ["system", "bundle"], ["node", "set", "a", "--taint", "gpu"], ["node", "cordon", "a"],
         ["node", "uncordon", "a"], ["node", "drain", "a"], ["vm", "migrate", "web", "--to", "b"],
+        ["tenant", "create", "ci"], ["tenant", "ls"], ["tenant", "inspect", "ci"], ["tenant", "rm", "ci"],
+        ["quota", "set", "ci", "--vms", "5"], ["quota", "show", "ci"], ["audit", "ls"], ["audit", "verify"],
         ["cluster", "rotate-ca"], ["cluster", "hold", "15m"],
         ["node", "rm", "a"], ["cluster", "init", "--advertise", "10.0.0.1"],
         ["cluster", "join", "--advertise", "10.0.0.2", "--token", "-"], ["cluster", "leave"], ["cluster", "status"],
@@ -97,7 +99,7 @@ import Testing
             Self.verbs.map { words in
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
-                    "workspace", "snapshot", "pool", "cluster",
+                    "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit",
                 ]
                 .contains(
                     words[0])

@@ -84,6 +84,21 @@ private struct Fixture: Sendable {
         #expect(left == [])
     }
 
+    @Test("a tenant's VMs per node are limited, and a raised limit places the rest")
+    func quota() async throws {
+        let fixture = try await Fixture(nodes: 2)
+        try await fixture.repositories.tenants.setQuota(of: .standard) { $0[.vmsPerNode] = 1 }
+        for name in ["a", "b", "c"] { try await fixture.create(name) }
+        for _ in 0..<2 { try await fixture.controller().pass() }
+        #expect(try await fixture.reservedCPUs() == [1, 1])
+        try await fixture.running {
+            try await fixture.repositories.tenants.setQuota(of: .standard) { $0[.vmsPerNode] = 2 }
+            for machine in try await fixture.repositories.machines.list().items {
+                try await fixture.waitUntilPlaced(machine)
+            }
+        }
+    }
+
     @Test("200 concurrent creates, three controllers that all believe they lead, and forks never exceed capacity")
     func race() async throws {
         let fixture = try await Fixture(nodes: 3, cpus: 20)

@@ -45,9 +45,10 @@ struct TestServer: Sendable {
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), rateLimit: limit, catalogs: ["acme"])
         var logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         logger.logLevel = .critical
+        let audit = try AuditLog(directory: "\(folder)/audit", node: "a", anchor: nil, now: { now }, logger: logger)
         server = try APIServer(
             settings: settings, repositories: repositories, gateway: gateway, ids: ids, authorizer: authorizer,
-            logger: logger)
+            audit: audit, logger: logger)
     }
 
     func serving<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result {

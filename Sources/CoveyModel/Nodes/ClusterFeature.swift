@@ -4,6 +4,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case failover
     case migration
     case liveMigration = "live-migration"
+    case quotas
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -100,6 +100,8 @@ package struct ClusterView: Sendable {
 
     /// The nodes. Their order breaks ties.
     package var members: [Member]
+    /// How many VMs a tenant may have on one node, by its name.
+    package var vmsPerNode: [String: Int64] = [:]
 
     /// Creates a view.
     package init(members: [Member]) { self.members = members }

@@ -37,6 +37,7 @@ extension MachineWorker {
             DisksHook(vm: vm, volumes: volumes),
             NetworkHook(vm: vm, networks: networks),
             RunDirectoryHook(vm: vm),
+            CPULimitHook(tenants: host.repositories.tenants),
             SharesHook(vm, servers: shares),
             HostnameHook(vm, networks: networks),
             HotplugHook(vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images)),

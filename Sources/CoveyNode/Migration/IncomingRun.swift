@@ -10,6 +10,7 @@ struct IncomingRun: Sendable {
     let copies: IncomingCopies
     let takeovers: Takeovers
     private let runs: Runs
+    private let tenants: Tenants
     private let artifacts: LocalArtifacts
     private let drivers: Drivers
     private let disks: any MachineDiskStore
@@ -20,6 +21,7 @@ struct IncomingRun: Sendable {
 
     init(_ id: MachineID, services: NodeServices) {
         let host = services.host
+        tenants = host.repositories.tenants
         vm = MachineContext(id, node: services.node, store: services.machines.writer(id))
         (copies, takeovers, runs) = (services.incoming, host.repositories.takeovers, host.repositories.runs)
         (artifacts, drivers, disks, volumes) = (services.artifacts, services.drivers, host.disks, host.volumes)
@@ -51,6 +53,7 @@ struct IncomingRun: Sendable {
         if machine.spec.isHighlyAvailable { try await heartbeat?.fence(.cover(launch.plan.processName)) }
         try await DisksHook(vm: vm, volumes: volumeDisks).prestart(&launch)
         try await NetworkHook(vm: vm, networks: networks).prestart(&launch)
+        try await CPULimitHook(tenants: tenants).prestart(&launch)
         try await RunDirectoryHook(vm: vm).prestart(&launch)
         guard let vmm = try await driver.launch(launch.plan) as? any MigratingVMM else {
             throw CoveyError(.unsupported, "the \(driver.name.rawValue) driver cannot migrate live")

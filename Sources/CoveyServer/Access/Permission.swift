@@ -4,7 +4,7 @@ package import CoveyModel
 package struct Permission: Hashable, Sendable, CustomStringConvertible {
     /// What it is done to.
     package enum Kind: String, Hashable, Sendable, CaseIterable {
-        case vm, image, kernel, volume, network, snapshot, pool, operation, node, event
+        case vm, image, kernel, volume, network, snapshot, pool, operation, node, event, tenant, audit
     }
 
     /// What is done.
@@ -33,6 +33,14 @@ package enum MethodRule: Hashable, Sendable {
     case tenant(Permission)
     /// For the host as a whole.
     case host(Permission)
+
+    /// Whether the method does more than read.
+    var isAudited: Bool {
+        switch self {
+        case .open: false
+        case .tenant(let permission), .host(let permission): permission.verb != .read
+        }
+    }
 }
 
 /// Decides whether a caller may.

@@ -5,7 +5,7 @@ package import GRPCCore
 internal import GRPCProtobuf
 package import Logging
 
-/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, forwarding, error mapping.
+/// What every call passes: caller, rate limit, permission, tenant, request id, deadline, audit, forwarding, error mapping.
 package struct CallChain: ServerInterceptor {
     /// The metadata key under which the transport says who the peer is; what a client sends under it is dropped.
     package static let peerKey = "covey-peer-uid"
@@ -20,6 +20,7 @@ package struct CallChain: ServerInterceptor {
     private let logger: Logger
     /// Where calls are forwarded; nil outside a cluster.
     private let peers: PeerPool?
+    private let audit: AuditLog?
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
@@ -33,8 +34,9 @@ package struct CallChain: ServerInterceptor {
 
     init(
         callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limiter: CallLimiter, shutdown: ShutdownSignal, peers: PeerPool? = nil, logger: Logger
+        limiter: CallLimiter, shutdown: ShutdownSignal, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) {
+        self.audit = audit
         self.peers = peers
         self.callers = callers
         self.authorizer = authorizer
@@ -49,15 +51,18 @@ package struct CallChain: ServerInterceptor {
         next: @Sendable (StreamingServerRequest<Input>, ServerContext) async throws -> StreamingServerResponse<Output>
     ) async throws -> StreamingServerResponse<Output> {
         let method = context.descriptor.fullyQualifiedMethod
+        let audited = audit.map { AuditedCall($0, method: context.descriptor, source: source(of: context)) }
         do {
             let caller = try await caller(of: request.metadata, context)
+            audited?.identify(caller)
             // A forwarded call has been counted by the node that took it.
             if caller.node == nil { try limiter.take(caller) }
             guard let rule = rules[method] else {
                 throw CoveyError(.denied, "method \(method) has no access rule and is denied")
             }
             if shutdown.isRaised { throw CallChain.stopping }
-            let gate = FirstMessage(method: method, rule: rule, caller: caller, authorizer: authorizer)
+            let gate = FirstMessage(
+                method: method, rule: rule, caller: caller, authorizer: authorizer, audited: audited)
             let messages = ReplayableMessages(
                 RPCAsyncSequence(wrapping: AdmittedMessages(base: request.messages, gate: gate)))
             let admitted = StreamingServerRequest(
@@ -75,7 +80,7 @@ package struct CallChain: ServerInterceptor {
             let produce = contents.producer
             contents.producer = { writer in
                 do {
-                    return try await untilLeft(context) {
+                    let trailers = try await untilLeft(context) {
                         do {
                             return try await Caller.$current.withValue(caller) { try await produce(writer) }
                         } catch let other as OnOtherNode {
@@ -85,10 +90,22 @@ package struct CallChain: ServerInterceptor {
                             return [:]
                         }
                     }
-                } catch { throw failed(method, error) }
+                    await audited?.end(nil)
+                    return trailers
+                } catch {
+                    await audited?.end(error)
+                    throw failed(method, error)
+                }
             }
             return StreamingServerResponse(accepted: .success(contents))
-        } catch { throw failed(method, error) }
+        } catch {
+            await audited?.end(error)
+            throw failed(method, error)
+        }
+    }
+
+    private func source(of context: ServerContext) -> String {
+        if case .nodeCertificate = callers { context.remotePeer } else { "socket" }
     }
 
     private func caller(of metadata: GRPCCore.Metadata, _ context: ServerContext) async throws -> Caller {
@@ -163,8 +180,10 @@ private struct FirstMessage: Sendable {
     let rule: MethodRule
     let caller: Caller
     let authorizer: any Authorizer
+    let audited: AuditedCall?
 
     func admit(_ message: some Sendable) async throws {
+        audited?.describe(message)
         let scope = message as? any CallScope
         if let id = scope?.scopeRequestID { try checkRequestID(id) }
         switch rule {
@@ -176,6 +195,8 @@ private struct FirstMessage: Sendable {
             }
             try await authorizer.authorize(caller, permission, tenant: try Tenant(named: name))
         }
+        // A forwarded call has been recorded by the node that took it.
+        if rule.isAudited, caller.node == nil { await audited?.begin() }
     }
 
     private func checkRequestID(_ id: String) throws(CoveyError) {

@@ -99,6 +99,7 @@ extension Covey_V1_ListOperationsRequest: TenantMessage {}
 extension Covey_V1_WatchOperationRequest: TenantMessage {}
 extension Covey_V1_CancelOperationRequest: MutationMessage {}
 
+extension Covey_V1_GetTenantRequest: TenantMessage {}
 extension Covey_V1_PackRequest: TenantMessage {}
 extension Covey_V1_ListEventsRequest: TenantMessage {}
 extension Covey_V1_WatchEventsRequest: TenantMessage {}

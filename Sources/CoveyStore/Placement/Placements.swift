@@ -16,11 +16,13 @@ package struct Placements: Sendable {
         let nodes = Nodes(core: core)
         let present = try await nodes.present().subtracting(try await Fencing(core: core).marks().keys)
         let held = try await reservations.list(KeySpace.reservations)
-        return ClusterView(
+        var view = ClusterView(
             members: try await nodes.list().items.sorted { $0.metadata.name < $1.metadata.name }.map { node in
                 let id = node.metadata.id
                 return .init(node: node, isPresent: id == local || present.contains(id), reservations: held[id] ?? [])
             })
+        view.vmsPerNode = try await Tenants(core: core).nodeLimits()
+        return view
     }
 
     /// The VMs that have no node, or wait for capacity on theirs.
@@ -58,6 +60,12 @@ package struct Placements: Sendable {
                 demand.excluded[node.metadata.id] = "it has not joined the cluster"
             }
         }
+        if let limit = view.vmsPerNode[machine.metadata.tenant] {
+            for member in view.members
+            where member.reservations.count(where: { $0.tenant == machine.metadata.tenant }) >= limit {
+                demand.excluded[member.node.metadata.id] = "the tenant's quota allows \(limit) of its VMs there"
+            }
+        }
         guard !spec.ports.isEmpty else { return demand }
         for node in nodes.map(\.metadata.id) where demand.excluded[node] == nil {
             let taken = try await PortClaims(core).claimed(spec.ports, on: node).map(\.hostPort).min()
@@ -73,7 +81,8 @@ package struct Placements: Sendable {
         after revision: Revision, isWaiting: Bool, until time: Duration, clock: StoreClock
     ) async throws {
         let prefixes =
-            [KeySpace.pending, KeySpace.presences] + (isWaiting ? [KeySpace.reservations, KeySpace.nodes] : [])
+            [KeySpace.pending, KeySpace.presences]
+            + (isWaiting ? [KeySpace.reservations, KeySpace.nodes, KeySpace.tenants] : [])
         try await core.store.changed(prefixes, after: revision, until: time, clock: clock)
     }
 }

@@ -36,6 +36,10 @@ enum KeySpace {
     static let trust: StoreKey = "trust/"
     static let joinTokens: StoreKey = "join/"
     static func joinToken(_ id: String) -> StoreKey { "join/\(escaped(id))" }
+    static let tenants: StoreKey = "tenant/"
+    static func tenant(_ name: String) -> StoreKey { "tenant/\(escaped(name))" }
+    /// What a tenant with a quota uses. It is missing until the first change after the quota was set.
+    static func usage(_ tenant: String) -> StoreKey { "usage/\(escaped(tenant))" }
     static let nodes: StoreKey = "nodes/"
 
     static func node(_ node: NodeID) -> StoreKey { "nodes/\(node)" }
@@ -60,6 +64,7 @@ enum KeySpace {
     static let fencedNodes: StoreKey = "fenced/"
     /// Until when no node is to be fenced.
     static let hold: StoreKey = "meta/hold"
+    static func auditHead(_ node: NodeID) -> StoreKey { "node/\(node)/audit" }
     static func credentials(_ node: NodeID) -> StoreKey { "node/\(node)/credentials" }
 
     static let reservations: StoreKey = "reservation/"
@@ -110,6 +115,9 @@ enum KeySpace {
         "\(R.kind.rawValue)/\(escaped(tenant))/\(id)/status"
     }
     static func owner<R: StoredResource>(_ id: Identifier<R>) -> StoreKey { "owner/\(R.kind.rawValue)/\(id)" }
+    static func names(_ kind: ResourceKind, _ tenant: String? = nil) -> StoreKey {
+        tenant.map { "name/\(kind.rawValue)/\(escaped($0))/" } ?? "name/\(kind.rawValue)/"
+    }
     static func name(_ kind: ResourceKind, _ tenant: String, _ name: String) -> StoreKey {
         "name/\(kind.rawValue)/\(escaped(tenant))/\(escaped(name))"
     }

@@ -22,6 +22,8 @@ package struct Repositories: Sendable {
     package let operations: Operations
     /// Events: what happened.
     package let events: Events
+    /// Tenants and their quotas.
+    package let tenants: Tenants
     /// Nodes.
     package let nodes: Nodes
     /// Runs of machines: intents and tombstones.
@@ -42,7 +44,7 @@ package struct Repositories: Sendable {
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
 
-    private init(_ core: RepositoryCore) {
+    private init(_ core: RepositoryCore, over store: any Store) {
         machines = Machines(core)
         images = Images(core)
         kernels = Kernels(core)
@@ -61,12 +63,15 @@ package struct Repositories: Sendable {
         moves = Moves(core: core)
         takeovers = Takeovers(core: core)
         placements = Placements(core: core)
-        store = core.store
+        tenants = Tenants(core: core)
+        self.store = store
     }
 
     /// The same records, written only while a leader is in office.
     package func fenced(by leadership: Leadership) -> Repositories {
-        Repositories(machines.core.intercepting { try await leadership.transact($0) })
+        let core = machines.core
+        let fenced = core.intercepting { try await leadership.fence.transact($0, on: core.store) }
+        return Repositories(fenced, over: fenced.store)
     }
 
     /// Opens the records of a store, and marks an empty one with this program's format.
@@ -102,6 +107,7 @@ package struct Repositories: Sendable {
             draft.create(KeySpace.format, try StoreFormat.format.encode(format))
             return try await store.transact(draft.transaction).succeeded ? () : nil
         }
-        return Repositories(core)
+        let accounting = Accounting(store, now: now, pause: core.pause)
+        return Repositories(core.intercepting { try await accounting.transact($0) }, over: store)
     }
 }

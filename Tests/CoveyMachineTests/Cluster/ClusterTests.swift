@@ -16,6 +16,7 @@ struct ClusterTests {
             try await network(cluster, far)
             try await forward(through: cluster.a, to: far)
             try await replicate(cluster, far)
+            try await limit(cluster, far)
             try await examine(cluster)
             try await refuseStrangers(cluster)
             try await lose(cluster, far, usedToken: token)
@@ -43,6 +44,31 @@ struct ClusterTests {
         #expect(after.pid == before.pid && after.runGeneration == 1)
         #expect(try await a.succeed("exec", "early", "hostname").text == "early\n")
         return token
+    }
+
+    /// A quota holds on every node, and each node's audit log has the calls that it took.
+    private func limit(_ cluster: LocalCluster, _ far: String) async throws {
+        let (a, b, c) = (cluster.a, cluster.b, cluster.c)
+        #expect(try await a.succeed("volume", "ls", "--tenant", "typo").error.contains("tenant typo does not exist"))
+        let used = try await a.succeed("ps", "-a", "-q").lines.count
+        try await b.succeed("quota", "set", "default", "--vms", "\(used + 1)", "--cpus", "100")
+        let forked = try await c.run("fork", far, "--count", "2", "--name", "extra")
+        #expect(
+            forked.code == 7 && forked.error.contains("limit \(used + 1), in use \(used + 1), requested 1"), "\(forked)"
+        )
+        let pid = try #require(try await a.machine("extra-1").status.pid)
+        let limits =
+            #"for group in $(cut -d: -f3 /proc/$1/cgroup); do cat /sys/fs/cgroup$group/cpu.max /sys/fs/cgroup/cpu$group/cpu.cfs_quota_us 2>/dev/null || true; done"#
+        #expect(try await runScript(limits, "\(pid)").lines.contains { $0.hasPrefix("100000") })
+        try await a.succeed("rm", "-f", "extra-1")
+        #expect(try await b.succeed("tenant", "ls").text.contains("\(used)/\(used + 1)"))
+        try await b.succeed("quota", "set", "default", "--vms", "none", "--cpus", "none")
+        let log = try await a.succeed("audit", "ls", "-n", "1000").lines.map {
+            $0.split(separator: " ").dropFirst().joined(separator: " ")
+        }
+        #expect(log.contains("b uid:0 socket - Tenants/SetQuota default ok"))
+        #expect(log.filter { $0.contains("Fork \(far)") }.last?.hasPrefix("c uid:0 socket default") == true)
+        #expect(try await c.succeed("audit", "verify").text.ranges(of: "intact").count == 3)
     }
 
     private func refuseBadJoins(_ cluster: LocalCluster, _ token: String) async throws {

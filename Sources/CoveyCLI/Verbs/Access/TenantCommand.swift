@@ -1,0 +1,92 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey tenant`.
+struct TenantCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "tenant", abstract: "Manage tenants, which separate resources and have quotas.",
+        discussion: "Example: covey tenant create ci",
+        subcommands: [
+            TenantCreateCommand.self, TenantListCommand.self, TenantInspectCommand.self, TenantRemoveCommand.self,
+        ])
+}
+
+/// `covey tenant create`.
+struct TenantCreateCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "create", abstract: "Create a tenant, unless it exists.",
+        discussion: """
+            Other commands act in it with --tenant or COVEY_TENANT.
+
+            Example: covey tenant create ci
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "Its name, a DNS label.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try global.printed.mutated(try await global.connect { try await $0.createTenant(name) }, name: name)
+        return 0
+    }
+}
+
+/// `covey tenant ls`.
+struct TenantListCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "ls", abstract: "List tenants, with their usage and limits.",
+        discussion: "Example: covey tenant ls", aliases: ["list"])
+
+    @OptionGroup var global: GlobalOptions
+
+    func perform() async throws -> Int32 {
+        let amounts = [QuotaItem.vms, .cpus, .memory, .disk].map { item in
+            Column<TenantAccount>(item.rawValue.uppercased()) { account in
+                item.text(account.status.usage[item] ?? 0)
+                    + (account.spec.quota[item].map { "/\(item.text($0))" } ?? "")
+            }
+        }
+        let accounts = try await global.connect { try await $0.listTenants() }
+        try global.printed.list(accounts, [Column("NAME") { $0.metadata.name }] + amounts) { $0.metadata.name }
+        return 0
+    }
+}
+
+/// `covey tenant inspect`.
+struct TenantInspectCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "inspect", abstract: "Show a tenant's details.", discussion: "Example: covey tenant inspect ci")
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The tenant.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try global.printed.object(try await global.connect { try await $0.account(of: name) }, name: name)
+        return 0
+    }
+}
+
+/// `covey tenant rm`.
+struct TenantRemoveCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "rm", abstract: "Delete tenants that have no resources.",
+        discussion: "Example: covey tenant rm ci", aliases: ["remove"])
+
+    @OptionGroup var global: GlobalOptions
+
+    @Argument(help: "The tenants.")
+    var names: [String]
+
+    func perform() async throws -> Int32 {
+        try await global.connect { client in
+            try await forEach(names) { name in
+                try await client.deleteTenant(name)
+                try global.printed.mutated(["name": name], name: name)
+            }
+        }
+    }
+}

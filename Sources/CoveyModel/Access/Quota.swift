@@ -1,0 +1,86 @@
+/// Something that a quota limits.
+package enum QuotaItem: String, Sendable, CaseIterable {
+    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, vmsPerNode, priority
+
+    /// Whether a tenant's usage of it is a sum over its resources.
+    package var isCounted: Bool { self != .vmsPerNode && self != .priority }
+
+    /// Whether it is measured in bytes.
+    package var isSize: Bool { self == .memory || self == .disk || self == .storage }
+
+    /// Its option of `covey quota set`, without the dashes.
+    package var option: String { self == .vmsPerNode ? "vms-per-node" : rawValue }
+
+    /// An amount of it, for people.
+    package func text(_ amount: Int64) -> String { isSize ? ByteCount(amount).rounded : "\(amount)" }
+}
+
+/// Limits or usage, by ``QuotaItem``. Items that this version does not know are kept.
+package struct Amounts: Hashable, Codable, Sendable, ExpressibleByDictionaryLiteral {
+    /// By the items' names.
+    package var values: [String: Int64]
+
+    /// Takes amounts by their names.
+    package init(_ values: [String: Int64]) { self.values = values }
+
+    package init(dictionaryLiteral pairs: (QuotaItem, Int64)...) {
+        values = pairs.reduce(into: [:]) { $0[$1.0.rawValue] = $1.1 }
+    }
+
+    package init(from decoder: any Decoder) throws {
+        values = try decoder.singleValueContainer().decode([String: Int64].self)
+    }
+
+    package func encode(to encoder: any Encoder) throws { try values.encode(to: encoder) }
+
+    /// Nil is no limit, or no usage.
+    package subscript(item: QuotaItem) -> Int64? {
+        get { values[item.rawValue] }
+        set { values[item.rawValue] = newValue }
+    }
+
+    /// Adds other amounts, or with a sign of -1 subtracts them. Zeros are dropped.
+    package mutating func add(_ other: Amounts, sign: Int64 = 1) {
+        for (name, amount) in other.values {
+            let sum = values[name, default: 0] &+ sign &* amount
+            values[name] = sum == 0 ? nil : sum
+        }
+    }
+}
+
+/// A tenant with its quota and its usage.
+package struct TenantAccount: Hashable, Codable, Sendable {
+    /// What identifies it.
+    package struct Identity: Hashable, Codable, Sendable {
+        /// Its name.
+        package var name: String
+        /// When it was created.
+        package var createdAt: Timestamp
+    }
+
+    /// What an administrator sets.
+    package struct Spec: Hashable, Codable, Sendable {
+        /// Its limits.
+        package var quota: Amounts
+    }
+
+    /// What it has.
+    package struct Status: Hashable, Codable, Sendable {
+        /// The sum over its resources.
+        package var usage: Amounts
+    }
+
+    /// What identifies it.
+    package var metadata: Identity
+    /// What an administrator sets.
+    package var spec: Spec
+    /// What it has.
+    package var status: Status
+
+    /// Puts the parts together.
+    package init(name: String, createdAt: Timestamp, quota: Amounts, usage: Amounts) {
+        (metadata, spec, status) = (
+            Identity(name: name, createdAt: createdAt), Spec(quota: quota), Status(usage: usage)
+        )
+    }
+}

@@ -1,0 +1,62 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.v1.Tenants`.
+struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol {
+    let repositories: Repositories
+    private var tenants: Tenants { repositories.tenants }
+
+    func create(request: Covey_V1_CreateTenantRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {
+        let tenant = try Tenant(request.name)
+        try await tenants.create(tenant)
+        return .init(try await tenants.get(tenant))
+    }
+
+    func get(request: Covey_V1_GetTenantRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {
+        .init(try await tenants.get(try Tenant(named: request.tenant), withUsage: !request.withoutUsage))
+    }
+
+    func list(request: Covey_V1_ListTenantsRequest, context: ServerContext) async throws -> Covey_V1_ListTenantsResponse
+    {
+        let page = try Page(try await tenants.list(), size: request.pageSize, token: request.pageToken) { "\($0)" }
+        var response = Covey_V1_ListTenantsResponse()
+        for tenant in page.items {
+            if let account = try await ifFound({ try await tenants.get(tenant) }) {
+                response.items.append(.init(account))
+            }
+        }
+        response.nextPageToken = page.next
+        return response
+    }
+
+    func delete(request: Covey_V1_DeleteTenantRequest, context: ServerContext) async throws
+        -> Covey_V1_DeleteTenantResponse
+    {
+        let tenant = try Tenant(request.name)
+        _ = try await tenants.get(tenant, withUsage: false)
+        try await tenants.remove(tenant)
+        return .init()
+    }
+
+    func setQuota(request: Covey_V1_SetQuotaRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {
+        let (tenant, names) = (try Tenant(request.name), request.limits.keys + request.removed)
+        if let unknown = names.first(where: { QuotaItem(rawValue: $0) == nil }) {
+            throw CoveyError(
+                .invalid, "\"\(unknown.prefix(64))\" is not a quota item",
+                remedy: "use \(QuotaItem.allCases.map(\.rawValue).joined(separator: ", "))")
+        }
+        guard request.limits.values.allSatisfy({ $0 >= 0 }) else {
+            throw CoveyError(.invalid, "a limit cannot be negative", remedy: "remove it instead")
+        }
+        // An older daemon on the same store would not count.
+        try ClusterFeature.quotas.require(on: try await repositories.nodes.list().items)
+        try await tenants.setQuota(of: tenant) { quota in
+            for name in request.removed { quota.values[name] = nil }
+            quota.values.merge(request.limits) { $1 }
+        }
+        return .init(try await tenants.get(tenant))
+    }
+}

@@ -1,0 +1,76 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import GRPCCore
+internal import GRPCNIOTransportHTTP2Posix
+internal import SwiftProtobuf
+
+/// `covey.v1.Audit`. A call from another node gets this node's log alone.
+struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
+    private typealias Client = Covey_V1_Audit.Client<HTTP2ClientTransport.Posix>
+
+    let context: ServiceContext
+    let log: AuditLog
+
+    private static var options: CallOptions {
+        var options = PeerPool.streamOptions
+        options.timeout = .seconds(60)
+        return options
+    }
+
+    func list(request: Covey_V1_ListAuditRequest, context call: ServerContext) async throws
+        -> Covey_V1_ListAuditResponse
+    {
+        let filter = try AuditFilter(request)
+        var (entries, response) = (try await log.entries(filter), Covey_V1_ListAuditResponse())
+        for (node, answer) in try await askOthers({ try await $0.list(request, options: Self.options) }) {
+            switch answer {
+            case .success(let other): entries += try other.items.map { try AuditEntry($0) }
+            case .failure(let error): response.unreachable[node] = error.message
+            }
+        }
+        entries.sort { ($0.time, $0.node, $0.sequence) < ($1.time, $1.node, $1.sequence) }
+        response.items = entries.suffix(filter.limit).map { .init($0) }
+        return response
+    }
+
+    func verify(request: Covey_V1_VerifyAuditRequest, context call: ServerContext) async throws
+        -> Covey_V1_VerifyAuditResponse
+    {
+        let own = try await log.verify()
+        var items = [
+            Covey_V1_AuditVerdict.with { ($0.node, $0.entries, $0.problems) = (own.node, own.entries, own.problems) }
+        ]
+        for (node, answer) in try await askOthers({ try await $0.verify(request, options: Self.options) }) {
+            switch answer {
+            case .success(let other): items += other.items
+            case .failure(let error):
+                items.append(.with { ($0.node, $0.problems) = (node, ["not checked: \(error.message)"]) })
+            }
+        }
+        return .with { $0.items = items.sorted { $0.node < $1.node } }
+    }
+
+    /// Each other node's answer, by its name.
+    private func askOthers<Answer: Sendable>(
+        _ ask: @escaping @Sendable (Client) async throws -> Answer
+    ) async throws -> [String: Result<Answer, CoveyError>] {
+        guard let peers = context.peers, Caller.current?.node == nil else { return [:] }
+        let others = try await context.repositories.nodes.list().items.map(\.metadata).filter { $0.id != peers.local }
+        return await withTaskGroup(of: [String: Result<Answer, CoveyError>].self) { group in
+            for node in others {
+                group.addTask {
+                    let result: Result<Answer, CoveyError>
+                    do {
+                        result = .success(try await peers.call(node.id) { try await ask(Client(wrapping: $0)) })
+                    } catch {
+                        result = .failure(CoveyError.wrapping(error))
+                    }
+                    return [node.name: result]
+                }
+            }
+            return await group.reduce(into: [:]) { $0.merge($1) { $1 } }
+        }
+    }
+}

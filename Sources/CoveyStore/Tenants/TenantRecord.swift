@@ -1,0 +1,77 @@
+internal import CoveyModel
+
+/// What stands under a tenant's key.
+struct TenantRecord: Codable, Hashable, Sendable {
+    var createdAt: Timestamp
+    var quota: Amounts = [:]
+
+    static let format = RecordFormat<TenantRecord>("tenant")
+    static let usageFormat = RecordFormat<Amounts>("tenant.usage")
+}
+
+/// A key of a resource whose value counts against its tenant's quota.
+struct ChargedKey: Sendable {
+    /// What one value of such a key uses.
+    struct Charge {
+        var amounts: Amounts = [:]
+        /// Of a VM.
+        var node: NodeID?
+        var priority = 0
+    }
+
+    let key: StoreKey
+    let tenant: String
+    private let kind: ResourceKind
+    private let isSpec: Bool
+
+    /// Nil for any other key.
+    init?(_ key: StoreKey) {
+        let parts = key.text.utf8.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
+        guard parts.count == 4, let kind = ResourceKind(rawValue: parts[0]), kind != .operation,
+            parts[3] == "spec" || parts[3] == "status" && [.image, .kernel, .snapshot].contains(kind)
+        else { return nil }
+        (self.key, self.kind, tenant, isSpec) = (key, kind, parts[1], parts[3] == "spec")
+    }
+
+    /// A missing or unreadable value uses nothing, so that it can always be deleted.
+    func charge(_ value: [UInt8]?) -> Charge { value.flatMap { try? decode($0) } ?? Charge() }
+
+    private func decode(_ value: [UInt8]) throws -> Charge {
+        func stored(_ sizes: ByteCount?...) -> Charge {
+            Charge(amounts: [.storage: sizes.reduce(0) { $0 + ($1?.bytes ?? 0) }])
+        }
+        switch (kind, isSpec) {
+        case (.machine, _):
+            let record = try VirtualMachine.specFormat.decode(value)
+            let needs = Resources(record.spec, isRunning: true)
+            return Charge(
+                amounts: [
+                    .vms: 1, .cpus: Int64(needs.cpus), .memory: needs.memory.bytes, .disk: needs.disk.bytes,
+                    .ports: Int64(record.spec.ports.count),
+                ], node: record.node, priority: record.spec.placement?.priority ?? 0)
+        case (.volume, _): return Charge(amounts: [.disk: try Volume.specFormat.decode(value).spec.size.bytes])
+        case (.network, _): return Charge(amounts: [.networks: 1])
+        case (.image, true), (.kernel, true): return Charge(amounts: [.images: 1])
+        case (.snapshot, true): return Charge(amounts: [.snapshots: 1])
+        case (.image, false): return stored(try Image.statusFormat.decode(value).allocated)
+        case (.kernel, false): return stored(try Kernel.statusFormat.decode(value).allocated)
+        case (.snapshot, false):
+            let status = try Snapshot.statusFormat.decode(value)
+            return stored(status.memory, status.disk)
+        case (.pool, _), (.operation, _): return Charge()
+        }
+    }
+}
+
+extension Store {
+    /// A tenant's usage, from its records.
+    func recount(_ tenant: String) async throws -> Amounts {
+        var usage: Amounts = [:]
+        for kind in ResourceKind.allCases where kind != .operation {
+            for entry in try await list(KeySpace.resources(kind, try Tenant(tenant))).entries {
+                if let key = ChargedKey(entry.key) { usage.add(key.charge(entry.value).amounts) }
+            }
+        }
+        return usage
+    }
+}
