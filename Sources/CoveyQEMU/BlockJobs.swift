@@ -17,7 +17,7 @@ struct BlockJobs: Sendable {
     }
 
     /// Errors: ``ErrorCode/failure`` if a job has failed.
-    static func check(_ jobs: [JSONValue]) throws {
+    private static func check(_ jobs: [JSONValue]) throws {
         guard let failure = jobs.lazy.compactMap({ $0["error"]?.text }).first else { return }
         throw CoveyError(.failure, "QEMU cannot copy a disk: \(failure)")
     }

@@ -117,9 +117,12 @@ struct QEMUCommandLine: Sendable {
         let size = "\(plan.paddedMemory)B"
         // What a template holds is copied where it is written to.
         let share = plan.state?.template == nil ? "on" : "off"
+        // A migration touches every page, and a target that had to allocate them meanwhile would fall behind.
+        let allocation = plan.awaitsMigration ? ",prealloc=on" : ""
         return [
             "-m", "size=\(size)",
-            "-object", "memory-backend-file,id=mem0,size=\(size),mem-path=/dev/fd/\(numbers.memory),share=\(share)",
+            "-object",
+            "memory-backend-file,id=mem0,size=\(size),mem-path=/dev/fd/\(numbers.memory),share=\(share)" + allocation,
         ]
     }
 

@@ -71,7 +71,8 @@ extension QEMUDriver {
         let client = QMPClient(stream)
         let watch = ExitWatch(plan.processName, supervisor) { client.close() }
         do {
-            let version = try await client.handshake(within: deadlines.ready)
+            let version = try await client.handshake(
+                within: plan.awaitsMigration ? deadlines.load(plan.memory) : deadlines.ready)
             let status = try await client.execute("query-status", within: deadlines.ready)["status"]?.text
             let first = plan.boots ? "prelaunch" : "inmigrate"
             guard status == first else {

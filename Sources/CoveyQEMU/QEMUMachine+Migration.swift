@@ -29,7 +29,6 @@ extension QEMUMachine: MigratingVMM {
             try await copyMemory(report)
             report(.stopped(at: client.stoppedAt ?? .now))
             // Cancelling a mirror that is ready completes it, and syncs its target.
-            try BlockJobs.check(try await mirrors.list())
             for index in disks.indices {
                 try await client.execute("block-job-cancel", .object(["device": .string(mirrors.job(index))]))
             }

@@ -30,7 +30,7 @@ package enum CopyPart: Hashable, Sendable {
 /// Takes the parts of a copy, in order.
 package typealias CopySink = @Sendable (CopyPart) async throws -> Void
 
-/// A message of a live migration. All but `relayed` and `alive` come in this order.
+/// A message of a live migration. All but `relayed`, `consumed` and `alive` come in this order.
 package enum LivePart: Hashable, Sendable {
     /// From the source: the VM's files, with its writable disks empty. After `running`, its logs.
     case copy(CopyPart)
@@ -40,6 +40,8 @@ package enum LivePart: Hashable, Sendable {
     case ready
     /// What one VMM says to the other.
     case relayed(channel: Int, [UInt8])
+    /// From the target: so many more bytes of the memory's channel have reached its VMM.
+    case consumed(Int)
     /// From the source: its VMM has stopped, and has sent everything.
     case sent
     /// From the target: it has the VM.

@@ -529,6 +529,15 @@ package nonisolated struct Covey_Peer_LivePart: Sendable {
     set {part = .alive(newValue)}
   }
 
+  /// The bytes of memory that the target has passed to its VMM.
+  package var consumed: UInt32 {
+    get {
+      if case .consumed(let v)? = part {return v}
+      return 0
+    }
+    set {part = .consumed(newValue)}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Part: Equatable, Sendable {
@@ -539,6 +548,8 @@ package nonisolated struct Covey_Peer_LivePart: Sendable {
     case sent(Bool)
     case running(Bool)
     case alive(Bool)
+    /// The bytes of memory that the target has passed to its VMM.
+    case consumed(UInt32)
 
   }
 
@@ -1442,7 +1453,7 @@ nonisolated extension Covey_Peer_PutCopyResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Covey_Peer_LivePart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LivePart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}copy\0\u{1}disks\0\u{1}ready\0\u{1}relayed\0\u{1}sent\0\u{1}running\0\u{1}alive\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}copy\0\u{1}disks\0\u{1}ready\0\u{1}relayed\0\u{1}sent\0\u{1}running\0\u{1}alive\0\u{1}consumed\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1521,6 +1532,14 @@ nonisolated extension Covey_Peer_LivePart: SwiftProtobuf.Message, SwiftProtobuf.
           self.part = .alive(v)
         }
       }()
+      case 8: try {
+        var v: UInt32?
+        try decoder.decodeSingularUInt32Field(value: &v)
+        if let v = v {
+          if self.part != nil {try decoder.handleConflictingOneOf()}
+          self.part = .consumed(v)
+        }
+      }()
       default: break
       }
     }
@@ -1559,6 +1578,10 @@ nonisolated extension Covey_Peer_LivePart: SwiftProtobuf.Message, SwiftProtobuf.
     case .alive?: try {
       guard case .alive(let v)? = self.part else { preconditionFailure() }
       try visitor.visitSingularBoolField(value: v, fieldNumber: 7)
+    }()
+    case .consumed?: try {
+      guard case .consumed(let v)? = self.part else { preconditionFailure() }
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 8)
     }()
     case nil: break
     }

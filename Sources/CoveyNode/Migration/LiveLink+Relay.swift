@@ -1,6 +1,7 @@
 internal import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
+internal import Synchronization
 
 extension LiveLink {
     private static let silenceLimit = Duration.seconds(20)
@@ -16,7 +17,7 @@ extension LiveLink {
     }
 
     /// The next part that is not for a VMM. Those before it are written to `channels`.
-    func receive(relayingTo channels: [ByteStream] = []) async throws -> LivePart {
+    func receive(relayingTo channels: [ByteStream] = [], window: MemoryWindow? = nil) async throws -> LivePart {
         try await withStallLimit(Self.silenceLimit, "the other node") { progressed in
             while let part = try await next() {
                 progressed()
@@ -24,6 +25,8 @@ extension LiveLink {
                 case .alive: continue
                 case .relayed(let channel, let bytes) where channels.indices.contains(channel):
                     try await channels[channel].write(bytes)
+                    if channel == 0 { try await send(.consumed(bytes.count)) }
+                case .consumed(let count): window?.release(count)
                 default: return part
                 }
             }
@@ -32,8 +35,8 @@ extension LiveLink {
     }
 
     /// Errors: ``ErrorCode/corrupt`` if the next part is another.
-    func expect(_ part: LivePart, relayingTo channels: [ByteStream] = []) async throws {
-        guard try await receive(relayingTo: channels) == part else { throw Self.unexpected }
+    func expect(_ part: LivePart, relayingTo channels: [ByteStream] = [], window: MemoryWindow? = nil) async throws {
+        guard try await receive(relayingTo: channels, window: window) == part else { throw Self.unexpected }
     }
 
     /// The next part of the files, which the other VMM's last words may precede.
@@ -48,8 +51,9 @@ extension LiveLink {
     }
 
     /// Sends what a VMM writes to a channel, until it closes that.
-    func forward(_ channels: [ByteStream], _ index: Int) async throws {
+    func forward(_ channels: [ByteStream], _ index: Int, window: MemoryWindow? = nil) async throws {
         while case let bytes = try await channels[index].read(limit: 256 << 10), !bytes.isEmpty {
+            try await window?.take(bytes.count)
             try await send(.relayed(channel: index, bytes))
         }
     }
@@ -62,6 +66,30 @@ extension LiveLink {
     }
 
     static var unexpected: CoveyError { CoveyError(.corrupt, "the other node sent an unexpected part of a migration") }
+}
+
+/// Bounds the memory that is on its way. QEMU stops the guest once it has written nearly all, and whatever is still in the
+/// connection's far larger buffers then adds to the pause.
+final class MemoryWindow: Sendable {
+    private static let size = 512 << 10
+
+    private let inFlight = Atomic(0)
+    private let released = Signal()
+
+    /// Errors: ``ErrorCode/deadline``.
+    func take(_ count: Int) async throws {
+        if inFlight.load(ordering: .acquiring) >= Self.size {
+            try await released.wait(.seconds(60), "sending the VM's memory") { () -> Void? in
+                self.inFlight.load(ordering: .acquiring) < Self.size ? () : nil
+            }
+        }
+        inFlight.add(count, ordering: .acquiringAndReleasing)
+    }
+
+    func release(_ count: Int) {
+        inFlight.subtract(count, ordering: .acquiringAndReleasing)
+        released.notify()
+    }
 }
 
 /// Runs `main`, and `background` for at most as long. The first error of either ends both.

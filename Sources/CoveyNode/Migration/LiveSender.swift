@@ -43,7 +43,7 @@ final class LiveSender: Sendable {
     }
 
     private func converse(_ link: LiveLink, _ transfer: LiveTransfer, _ sizes: [String: Int64]) async throws {
-        let channels = transfer.channels
+        let (channels, window) = (transfer.channels, MemoryWindow())
         try await alongside {
             try await link.expect(.ready, relayingTo: channels)
         } _: { [self] in
@@ -51,10 +51,10 @@ final class LiveSender: Sendable {
             try await link.send(.disks(sizes.keys.sorted()))
         }
         try await alongside {
-            try await link.expect(.running, relayingTo: channels)
+            try await link.expect(.running, relayingTo: channels, window: window)
         } _: { [self] in
             try await alongside { [self] in
-                async let memory: Void = link.forward(channels, 0)
+                async let memory: Void = link.forward(channels, 0, window: window)
                 try await transfer.complete { self.note($0) }
                 // What the VMM has written can still be read.
                 channels[0].shutdown()

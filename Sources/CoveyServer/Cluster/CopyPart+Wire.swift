@@ -56,6 +56,7 @@ extension Covey_Peer_LivePart {
         case .ready: ready = true
         case .relayed(let channel, let bytes):
             relayed = .with { ($0.channel, $0.data) = (UInt32(channel), Data(bytes)) }
+        case .consumed(let count): consumed = UInt32(count)
         case .sent: sent = true
         case .running: running = true
         case .alive: alive = true
@@ -70,6 +71,7 @@ extension LivePart {
         case .disks(let disks): self = .disks(disks.serials)
         case .ready: self = .ready
         case .relayed(let relayed): self = .relayed(channel: Int(relayed.channel), [UInt8](relayed.data))
+        case .consumed(let count): self = .consumed(Int(count))
         case .sent: self = .sent
         case .running: self = .running
         case .alive: self = .alive
