@@ -138,7 +138,8 @@ struct MachinesTests {
         try await fixture.repositories.runs.finish(fixture.node, id, generation: run.generation)
         try await fixture.machines.remove(id)
         try await fixture.machines.remove(id)
-        let left = Set(try await fixture.store.keys("")).subtracting(before + ["node/\(fixture.node)/reserved"])
+        let left = Set(try await fixture.store.keys("")).subtracting(
+            before + ["node/\(fixture.node)/reserved", "tenant/default"])
         #expect(
             left.allSatisfy {
                 $0.contains("operation") || $0.contains("/op/") || $0.hasPrefix("event/") || $0.hasPrefix("request/")

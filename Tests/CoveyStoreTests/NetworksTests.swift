@@ -205,6 +205,7 @@ struct NetworksTests {
             left.allSatisfy {
                 $0.contains("operation") || $0.hasPrefix("event/") || $0.hasPrefix("request/")
                     || $0 == "networks/blocks" || $0.contains("/op/") || $0.hasSuffix("/reserved")
+                    || $0 == "tenant/default"
             },
             "\(left)")
     }

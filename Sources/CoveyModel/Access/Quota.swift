@@ -31,7 +31,19 @@ package struct Amounts: Hashable, Codable, Sendable, ExpressibleByDictionaryLite
         values = try decoder.singleValueContainer().decode([String: Int64].self)
     }
 
-    package func encode(to encoder: any Encoder) throws { try values.encode(to: encoder) }
+    /// In the order of the names, so that output is stable.
+    package func encode(to encoder: any Encoder) throws {
+        var container = encoder.container(keyedBy: Name.self)
+        for (name, amount) in values.sorted(by: <) { try container.encode(amount, forKey: Name(stringValue: name)) }
+    }
+
+    private struct Name: CodingKey {
+        let stringValue: String
+        var intValue: Int? { nil }
+
+        init(stringValue: String) { self.stringValue = stringValue }
+        init?(intValue: Int) { nil }
+    }
 
     /// Nil is no limit, or no usage.
     package subscript(item: QuotaItem) -> Int64? {

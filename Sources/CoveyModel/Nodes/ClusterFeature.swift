@@ -14,7 +14,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
         let behind = nodes.filter { !$0.status.features.contains(rawValue) }.map(\.metadata.name).sorted()
         guard !behind.isEmpty else { return }
         throw CoveyError(
-            .unsupported, "\(rawValue) is off until every node has it; not upgraded: \(behind.joined(separator: ", "))",
+            .unsupported,
+            "the feature \(rawValue) is off until every node has it; not upgraded: \(behind.joined(separator: ", "))",
             remedy: "upgrade Covey there, or remove the node with covey node rm")
     }
 

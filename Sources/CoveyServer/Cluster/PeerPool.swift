@@ -50,6 +50,11 @@ package final class PeerPool: Sendable {
         let client = try await client(for: node)
         do { return try await body(client) } catch let error as RPCError {
             if error.isFromDaemon { throw CoveyError(error) }
+            if error.code == .unimplemented {
+                throw CoveyError(
+                    .unsupported, "node \(try await nodes.name(of: node)) runs an older version",
+                    remedy: "upgrade Covey there")
+            }
             try Task.checkCancellation()
             // The next call connects afresh, without the transport's back-off, and to the address that is stored then.
             let broken = connections.withLock { $0[node]?.client === client ? $0.removeValue(forKey: node) : nil }
