@@ -280,16 +280,21 @@ package final class NodeAgent: Sendable {
         while true {
             try await node.clock.sleep(node.settings.resyncInterval)
             lookAtAll()
+            guard services.host.peers != nil else { continue }
+            do { try await forgetFinishedRuns() } catch let error as CoveyError {
+                node.logger.warning("cannot remove finished runs", metadata: ["error": "\(error)"])
+            }
         }
     }
 
-    /// Removes what tombstones name as finished, of runs whose clean-up was interrupted.
+    /// Removes the finished runs that no worker cleans up: it was interrupted, or the VM has left without one.
     private func forgetFinishedRuns() async throws {
         let runs = try await repositories.runs.list(node.id)
-        for run in runs.items where run.state == .finished {
+        for run in runs.items where run.state == .finished && run.incomingSlot == nil && worker(run.machine) == nil {
             let name = "vm-\(run.machine)-\(run.generation)"
             try await services.host.supervisor.kill(name)
             try await services.host.supervisor.forget(name)
+            await networks.release(run.machine)
             let layout = node.layout
             try await node.pool.run {
                 try removeTree(layout.runFolder(run.machine, run.generation))

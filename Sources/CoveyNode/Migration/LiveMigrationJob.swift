@@ -3,6 +3,7 @@ internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
+internal import Logging
 
 /// Sends a running VM to another node. If that takes it over, the worker ends, and its ``Handover`` cleans up.
 ///
@@ -44,8 +45,10 @@ final class LiveMigrationJob: MachineJob, PreplanHook, ReconcileHook {
         guard machine.pendingMigration != current.request else { return }
         await cancel()
         if let (_, run, vmm) = current.sending, run === vm.run, !machine.spec.deleting, !run.state.isGoingDown {
-            // If the VMM has died, the planner is about to hear of it.
-            do { try await vmm.abortSending() } catch let error as CoveyError where error.code == .unavailable {}
+            // A VMM that has died or hangs must not keep the planner from stopping it.
+            do { try await vmm.abortSending() } catch let error as CoveyError {
+                vm.logger.warning("cannot end a migration in the VMM", metadata: ["error": "\(error)"])
+            }
         }
         current.sending?.run.note(.saving(false))
         attempt = nil
