@@ -36,7 +36,7 @@ def placements(_: None, rounds: int, programs: str) -> list[Figure]:
 class LocalCluster:
     """The three nodes of scripts/local-cluster, for the time of a `with` block."""
 
-    def __init__(self, programs: str, timeout: int = 12) -> None:
+    def __init__(self, programs: str, timeout: int = 11) -> None:
         self.environment = {**os.environ, "COVEY": f"{programs}/covey", "COVEY_CLUSTER_TIMEOUT": str(timeout)}
         self.parent = tempfile.mkdtemp(prefix="covey-bench-")
         self.directory = f"{self.parent}/c"
@@ -156,5 +156,5 @@ def failover(_: None, rounds: int, programs: str) -> list[Figure]:
     """From the death of a host to the launch of its HA VM's VMM on another."""
     return [
         alone(name, [time_failover(programs, timeout) for _round in range(rounds)], "s", goal=goal)
-        for name, timeout, goal in (("failover", 12, "30 s"), ("failover-tight", 3, "12 s"))
+        for name, timeout, goal in (("failover", 11, "30 s"), ("failover-tight", 3, "12 s"))
     ]

@@ -327,7 +327,7 @@ private struct SettingReader {
     private static func standard(_ key: SettingKey, _ folders: Folders) -> String {
         switch key {
         case .apiRateLimit: "1000"
-        case .clusterTimeout: "12"
+        case .clusterTimeout: "11"
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
         case .logLevel: "info"

@@ -53,7 +53,7 @@ package struct DaemonSettings: Sendable {
     /// A PEM file of further authorities that machines trust; nil is none.
     package var guestAuthorities: String?
     /// Seconds without a heartbeat after which the node counts as silent and kills its HA VMs.
-    package var clusterTimeout = 12
+    package var clusterTimeout = 11
 
     /// Settings with defaults.
     package init(paths: DaemonPaths, root: String? = nil) {

@@ -100,7 +100,7 @@ struct LongAvailabilityTests {
                 try await eventually("the VM has moved", within: .seconds(120)) {
                     try await a.machine("ha").status.node != ha.status.node
                 }
-                #expect(restarted.duration(to: .now) > .seconds(14), "the successor must count the wait anew")
+                #expect(restarted.duration(to: .now) > .seconds(13), "the successor must count the wait anew")
                 let moved = try await a.awaitRun(after: ha)
                 #expect(moved.status.runGeneration == ha.status.runGeneration + 1)
 
