@@ -120,7 +120,7 @@ def migration(_: None, rounds: int, programs: str) -> list[Figure]:
 
         pairs = [
             (downtime(source, target), bare_downtime(directory, str(next(kernels.glob("*/vmlinux*")))))
-            for source, target in ["ab", "ba"] * rounds
+            for source, target in [("a", "b"), ("b", "a")] * rounds
         ]
     ours, bare = zip(*pairs, strict=True)
     return [against("migration-downtime", ours, bare, "ms", "bare QEMU", goal="3")]

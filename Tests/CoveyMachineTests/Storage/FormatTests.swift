@@ -37,7 +37,7 @@ struct FormatTests {
         ["network", "ls"],
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
-        ["inspect", "web"],
+        ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
@@ -48,7 +48,8 @@ struct FormatTests {
         ["volume", "detach", "v-F", "m-F"], ["vm", "set", "m-F", "--label", "a=b"], ["vm", "rename", "m-F", "n-F"],
         ["vm", "clone", "n-F", "c-F"], ["vm", "protect", "n-F"], ["vm", "protect", "--off", "n-F"],
         ["vm", "stop", "n-F"], ["vm", "rm", "n-F", "c-F"], ["volume", "rm", "v-F", "w-F"],
-        ["image", "tag", "busybox", "b-F"], ["image", "rm", "b-F"],
+        ["image", "tag", "busybox", "b-F"], ["image", "rm", "b-F"], ["tenant", "create", "t-F"],
+        ["quota", "set", "t-F", "--vms", "1"], ["tenant", "inspect", "t-F"], ["tenant", "rm", "t-F"],
     ]
 
     /// What other suites walk: a stream, a terminal, a program's own output, another daemon, or minutes of work.
@@ -108,7 +109,7 @@ struct FormatTests {
     private static func verb(_ arguments: [String]) -> String {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
-            "config",
+            "config", "tenant", "quota", "audit",
         ]
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }
         return arguments.prefix(2) == ["exec", "ls"] ? "exec ls" : arguments[0]
