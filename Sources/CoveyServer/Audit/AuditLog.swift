@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// A node's hash-chained record of the calls that it has taken.
 ///
-/// An entry is written before its call goes on, and synced within seconds. A log that cannot be written stops no call,
+/// An entry is written before its call proceeds, and synced within seconds. A log that cannot be written stops no call,
 /// so that a full disk can still be emptied; the lost entries show as a gap.
 package final class AuditLog: Sendable {
     private final class OpenFile: Sendable {

@@ -63,7 +63,7 @@ package struct Tenants: Sendable {
                 key,
                 try entry.map { try TenantRecord.format.encode(record, over: $0.value) }
                     ?? TenantRecord.format.encode(record))
-            // Nothing is counted without a quota, so the next change counts anew.
+            // Nothing is counted without a quota, so the next change recounts.
             draft.delete(KeySpace.usage("\(tenant)"))
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
