@@ -59,17 +59,17 @@ struct SocketTable: Sendable {
     }
 
     /// The process that has a socket open, by its inode. Nil where it cannot be seen.
+    ///
+    /// Workers inherit a socket, and so does any child until it calls exec, so the one without a parent among them counts.
     static func process(of inode: UInt64) -> (pid: Int32, program: String)? {
         let wanted = "socket:[\(inode)]"
-        guard let names = try? listFolder("/proc") else { return nil }
-        for pid in names.compactMap({ Int32($0) }) {
-            guard let descriptors = try? listFolder("/proc/\(pid)/fd") else { continue }
-            for descriptor in descriptors where link("/proc/\(pid)/fd/\(descriptor)") == wanted {
-                let name = (try? readText("/proc/\(pid)/comm")) ?? ""
-                return (pid, String(name.prefix { $0 != "\n" }))
-            }
+        let holders = ((try? listFolder("/proc")) ?? []).compactMap { Int32($0) }.filter { pid in
+            ((try? listFolder("/proc/\(pid)/fd")) ?? []).contains { link("/proc/\(pid)/fd/\($0)") == wanted }
         }
-        return nil
+        guard let first = holders.compactMap({ ProcessFacts(pid: $0) }).first(where: { !holders.contains($0.parent) })
+        else { return nil }
+        let name = (try? readText("/proc/\(first.pid)/comm")) ?? ""
+        return (first.pid, String(name.prefix { $0 != "\n" }))
     }
 
     private static func link(_ path: String) -> String? {
