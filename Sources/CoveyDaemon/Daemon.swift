@@ -227,7 +227,7 @@ package struct Daemon: Sendable {
         server.remember(registered)
 
         var loops: [@Sendable () async throws -> Void] = []
-        if let member { loops.append { try await member.run(state) } }
+        if let member { loops.append { try await member.run(state, nodes: repositories.nodes) } }
         let isShared = settings.store != nil
         if isShared {
             let seconds = membership == nil ? Nodes.presence : settings.clusterTimeout

@@ -2,6 +2,7 @@ internal import CoveyEtcdStore
 internal import CoveyGuardClient
 internal import CoveyModel
 internal import CoveyNode
+internal import CoveyStore
 internal import CoveySystem
 internal import Glibc
 
@@ -124,8 +125,13 @@ struct OwnMember: Sendable {
     }
 
     /// Keeps it running, until it is cancelled.
-    func run(_ state: StateStore) async throws {
-        try await member.run(state.store) { state.follow($0) }
+    ///
+    /// The removal of a node changes the CRL and the voters at once. A restart while a voter leaves could cost the quorum
+    /// for good, so it waits.
+    func run(_ state: StateStore, nodes: Nodes) async throws {
+        try await member.run(
+            state.store, mayRestart: { !Voters.isShrinking(try await nodes.list().items) },
+            learned: { state.follow($0) })
     }
 
     /// How far it has come in its cluster.

@@ -71,7 +71,7 @@ final class MemberHost: Sendable {
         state.withLock { $0.member = member }
         let address = try await member.start()
         let store = try await EtcdStore.reached(address)
-        let work = Task { try await member.run(store) { store.follow($0) } }
+        let work = Task { try await member.run(store, learned: { store.follow($0) }) }
         state.withLock { state in
             state.store = store
             state.work = work

@@ -24,7 +24,7 @@ struct MembershipTransition {
             return try await moveToEtcd(membership) ? membership : nil
         case .joining: try await setStateAside()
         case .demoting:
-            try await retireMember(leaves: true)
+            try await leaveEtcd()
             try await pool.run {
                 try removeFile(files.caKey)
                 try files.removeNextKeys()
@@ -65,6 +65,19 @@ struct MembershipTransition {
                 try files.remove()
             }
             return false
+        }
+    }
+
+    /// Waits for the other members, which may be electing a leader or restarting.
+    private func leaveEtcd() async throws {
+        let end = ContinuousClock.now + StateStore.patience
+        while true {
+            do { return try await retireMember(leaves: true) } catch let error as CoveyError
+                where ContinuousClock.now < end
+            {
+                logger.warning("this node's etcd member cannot leave yet", metadata: ["error": "\(error)"])
+                try await Task.sleep(for: .seconds(2))
+            }
         }
     }
 

@@ -21,10 +21,10 @@ extension EtcdMember {
     }
 
     /// Restarts the member if its CAs or its CRL have changed. Members take turns.
-    func renewTrust(_ store: any Store) async throws {
+    func renewTrust(_ store: any Store, _ mayRestart: () async throws -> Bool) async throws {
         let record = try await stored()
         let now = try await pool.run { [self] in try certificates(nil).trusted() }
-        guard let started = record.trusted, started != now else { return }
+        guard let started = record.trusted, started != now, try await mayRestart() else { return }
         let election = Election(
             store: store, name: "etcd-authorities", candidate: record.name, seconds: 30)
         try await election.lead { [self] _ in

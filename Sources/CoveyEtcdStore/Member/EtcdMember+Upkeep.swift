@@ -8,7 +8,8 @@ internal import Synchronization
 /// What is done to a member that runs, by time: certificates, snapshots, space, and learners that are stuck.
 extension EtcdMember {
     func maintain(
-        _ store: any Store, _ learned: @escaping @Sendable ([EtcdEndpoint]) -> Void
+        _ store: any Store, _ mayRestart: () async throws -> Bool,
+        _ learned: @escaping @Sendable ([EtcdEndpoint]) -> Void
     ) async throws {
         var taken: ContinuousClock.Instant?
         var progress = LearnerProgress(limit: times.stall)
@@ -19,7 +20,7 @@ extension EtcdMember {
             }
             if record.step == .voting {
                 // First what may start it again.
-                try await attempt("authorities") { try await self.renewTrust(store) }
+                try await attempt("authorities") { try await self.renewTrust(store, mayRestart) }
                 let own = EtcdAdministration(record.near, tls: folder.tls)
                 defer { own.close() }
                 // Of one that says nothing more is not to be told.

@@ -124,13 +124,15 @@ package final class EtcdMember: Sendable {
     ///
     /// - Parameters:
     ///   - store: A store on its cluster, by which members agree who is defragmented.
+    ///   - mayRestart: Whether it may be restarted for new CAs or a new CRL now.
     ///   - learned: Called with all members that can be asked, as they come and go.
     package func run(
-        _ store: any Store, learned: @escaping @Sendable ([EtcdEndpoint]) -> Void = { _ in }
+        _ store: any Store, mayRestart: @escaping @Sendable () async throws -> Bool = { true },
+        learned: @escaping @Sendable ([EtcdEndpoint]) -> Void = { _ in }
     ) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await self.live(learned) }
-            group.addTask { try await self.maintain(store, learned) }
+            group.addTask { try await self.maintain(store, mayRestart, learned) }
             defer { group.cancelAll() }
             try await group.next()
         }

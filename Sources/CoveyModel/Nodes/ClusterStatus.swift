@@ -49,6 +49,11 @@ package enum Voters {
     /// How many voters a cluster of this size has. An even number would tolerate no more failures than one fewer.
     package static func count(for nodes: Int) -> Int { nodes >= 5 ? 5 : nodes >= 3 ? 3 : 1 }
 
+    /// Whether a voter is about to become a worker.
+    package static func isShrinking(_ nodes: [Node]) -> Bool {
+        nodes.count(where: \.status.voter) > count(for: nodes.count)
+    }
+
     /// The next change of a node's role; nil if none is due. Changes are made one at a time, and only while every
     /// voter is present, so that none can cost the quorum.
     package static func next(_ nodes: [Node], present: Set<NodeID>) -> (node: NodeID, isVoter: Bool)? {

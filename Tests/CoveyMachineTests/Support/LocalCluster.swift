@@ -132,7 +132,8 @@ struct LocalCluster: Sendable {
             try await body(cluster)
         } catch {
             let logs = try await runProgram("sh", ["-c", "tail -n 15 \(cluster.directory)/*.log"])
-            Issue.record(error, "\(logs.text)")
+            // On one line, since the summary of a run shows only the first.
+            Issue.record(error, "\(logs.lines.joined(separator: " ¶ "))")
         }
         let removed = try await cluster.script(["down"])
         #expect(removed.code == 0 && !fileExists(cluster.directory), "\(removed)")
