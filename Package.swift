@@ -47,6 +47,8 @@ let subprocess = Target.Dependency.product(name: "Subprocess", package: "swift-s
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
 let x509 = Target.Dependency.product(name: "X509", package: "swift-certificates")
 let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
+let jwtKit = Target.Dependency.product(name: "JWTKit", package: "jwt-kit")
+let nioTLS = Target.Dependency.product(name: "NIOTLS", package: "swift-nio")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 
 // The guest agent runs under emulation in the tests, so scripts/build does not turn optimisation off for these.
@@ -91,10 +93,11 @@ let contracts: [Target] = [
     module("CoveyVMM", ["CoveySupervisor", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
+    module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
 ]
 
 let adapters: [Target] = [
-    module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
+    module("CoveyOIDC", ["CoveyModel", jwtKit]),
     module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", "CoveySystem", grdb]),
     module(
         "CoveyEtcdStore",
@@ -146,12 +149,12 @@ let surfaces: [Target] = [
     module("CoveyConfiguration", ["CoveyModel", "CoveySystem", configuration, yams]),
     // What a stack's file says and what becomes of it; no I/O.
     module("CoveyStacks", ["CoveyModel", yams]),
-    module("CoveyClient", ["CoveyAPI", "CoveyModel", "CoveySystem", grpcCore, grpcPosix]),
+    module("CoveyClient", ["CoveyAPI", "CoveyModel", "CoveyPKI", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL]),
     module(
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            argumentParser, crypto, subprocess,
+            "CoveyPKI", argumentParser, crypto, subprocess,
         ]),
     module(
         "CoveyServer",
@@ -159,7 +162,7 @@ let surfaces: [Target] = [
             "CoveyAPI", "CoveyStore", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore,
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
-            x509, protobuf,
+            "CoveyPKI", nioTLS, x509, protobuf,
         ]),
 ]
 
@@ -172,7 +175,7 @@ let assembly: [Target] = [
             "CoveyCatalogs",
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
-            "CoveyShares", "CoveyControl", "CoveyPKI",
+            "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC",
             "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ])
@@ -271,6 +274,7 @@ let beside: [Target] = [
             "CoveyControl", "CoveyScheduler", "CoveyStore", "CoveyModel", "CoveyTesting", "CoveyNode",
             "CoveyGuardProtocol", logging,
         ]),
+    tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
     tests("CoveyDNSTests", ["CoveyDNS", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),
@@ -284,7 +288,7 @@ let beside: [Target] = [
         "CoveyServerTests",
         [
             "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyStore", "CoveyNetwork", "CoveyModel", "CoveySystem",
-            "CoveyTesting", grpcCore, grpcInProcess, grpcProtobuf, protobuf, logging,
+            "CoveyTesting", "CoveyPKI", grpcCore, grpcInProcess, grpcPosix, grpcProtobuf, protobuf, logging,
         ]),
     tests(
         "CoveyCLITests",
@@ -363,6 +367,7 @@ let package = Package(
             .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
             .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
             .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
+            .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
         ],
     targets: targets
 )

@@ -35,6 +35,22 @@ extension ErrorCode {
 extension RPCError {
     /// Whether a daemon sent this status, rather than the transport reporting a failure of its own.
     package var isFromDaemon: Bool { CoveyError.sent(self) != nil }
+
+    /// The status of a call that was turned away before it had an effect, and may be repeated after a delay.
+    package init(_ error: CoveyError, retryAfter delay: Duration) {
+        var status = error.rpcStatus
+        status.details.append(.retryInfo(delay: delay))
+        self.init(status)
+        // The retry policies of gRPC's own clients obey this.
+        metadata.addString("\(Int((delay / .milliseconds(1)).rounded(.up)))", forKey: Self.pushback)
+    }
+
+    /// That delay; nil for any other status.
+    package var retryDelay: Duration? {
+        metadata[stringValues: Self.pushback].first { _ in true }.flatMap { UInt32($0) }.map { .milliseconds($0) }
+    }
+
+    private static let pushback = "grpc-retry-pushback-ms"
 }
 
 extension CoveyError {

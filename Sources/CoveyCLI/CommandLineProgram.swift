@@ -100,7 +100,12 @@ struct RootCommand: AsyncParsableCommand {
                     ]),
                 CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
                 CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),
-                CommandGroup(name: "Team", subcommands: [TenantCommand.self, QuotaCommand.self, AuditCommand.self]),
+                CommandGroup(
+                    name: "Team",
+                    subcommands: [
+                        LoginCommand.self, ContextCommand.self, AuthCommand.self, TenantCommand.self,
+                        APITokenCommand.self, RoleCommand.self, QuotaCommand.self, AuditCommand.self,
+                    ]),
                 CommandGroup(
                     name: "System",
                     subcommands: [

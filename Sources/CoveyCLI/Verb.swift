@@ -12,7 +12,7 @@ struct GlobalOptions: ParsableArguments, Sendable {
     @Flag(name: .shortAndLong, help: "Print names only.")
     var quiet = false
 
-    @Option(help: "Daemon address, such as unix:/run/covey/covey.sock (COVEY_HOST).")
+    @Option(help: "Daemon address: unix:PATH or https://HOST:PORT (COVEY_HOST).")
     var host: String?
 
     @Option(help: "Tenant to act in (COVEY_TENANT).")
@@ -33,25 +33,24 @@ struct GlobalOptions: ParsableArguments, Sendable {
     }
 
     /// The daemon. Errors: an address that cannot be read.
-    var endpoint: DaemonEndpoint {
-        get throws(CoveyError) {
-            guard let text = host ?? ProcessEnvironment["COVEY_HOST"] else { return .standard }
-            return try DaemonEndpoint(text)
-        }
+    var endpoint: DaemonEndpoint { get throws { try target.endpoint } }
+
+    private var target: (endpoint: DaemonEndpoint, tenant: String?) {
+        get throws { try Contexts.resolve(host: host ?? ProcessEnvironment["COVEY_HOST"]) }
     }
 
     /// Runs `body` with a connection to the daemon.
     func connect<Result: Sendable>(
         _ body: @escaping @Sendable (CoveyClient) async throws -> Result
     ) async throws -> Result {
-        let name = tenant ?? ProcessEnvironment["COVEY_TENANT"] ?? Tenant.standard.description
-        _ = try Tenant(name)
-        let endpoint = try endpoint
-        if verbose { Standard.error("covey: \(endpoint), tenant \(name)\n") }
-        return try await CoveyClient.connect(to: endpoint, tenant: name) { client in
+        let target = try target
+        let name = tenant ?? ProcessEnvironment["COVEY_TENANT"] ?? target.tenant
+        _ = try name.map { try Tenant($0) }
+        return try await CoveyClient.connect(to: target.endpoint, tenant: name) { client in
+            if verbose { Standard.error("covey: \(target.endpoint), tenant \(client.tenant)\n") }
             let result = try await body(client)
             // Afterwards, since the first resource creates its tenant.
-            if name != Tenant.standard.description, await client.lacksTenant() {
+            if let name, name != Tenant.standard.description, await client.lacksTenant() {
                 Standard.error("warning: tenant \(name) does not exist; see covey tenant ls\n")
             }
             return result

@@ -51,6 +51,24 @@ extension CoveyClient {
         return try TenantAccount(try await repeatable { try await tenants.setQuota(request, options: options) })
     }
 
+    /// Sets which private addresses a tenant may reach.
+    package func setReach(of name: String, _ reach: AddressPolicy) async throws -> TenantAccount {
+        let request = Covey_V1_SetReachRequest.with { ($0.name, $0.reach) = (name, .init(reach)) }
+        return try TenantAccount(try await repeatable { try await tenants.setReach(request, options: options) })
+    }
+
+    /// Lets every tenant use an image, or ends that.
+    package func shareImage(_ name: String, _ isShared: Bool) async throws -> Image {
+        let request = Covey_V1_ShareRequest.with { ($0.tenant, $0.name, $0.shared) = (tenant, name, isShared) }
+        return try Image(try await repeatable { try await images.share(request, options: options) })
+    }
+
+    /// Lets every tenant use a kernel, or ends that.
+    package func shareKernel(_ name: String, _ isShared: Bool) async throws -> Kernel {
+        let request = Covey_V1_ShareRequest.with { ($0.tenant, $0.name, $0.shared) = (tenant, name, isShared) }
+        return try Kernel(try await repeatable { try await kernels.share(request, options: options) })
+    }
+
     /// The newest matching entries of all nodes, and why those of some are missing.
     package func listAudit(_ filter: AuditFilter) async throws -> (entries: [AuditEntry], unreachable: [String: String])
     {

@@ -12,7 +12,9 @@ package struct CoveyClient: Sendable {
     /// The daemon.
     package let endpoint: DaemonEndpoint
     /// The tenant of every call.
-    package let tenant: String
+    package private(set) var tenant: String
+    /// The same if the user has named it, and else empty: some requests are then about all tenants.
+    let namedTenant: String
     /// How long a call may take that is not a stream.
     package var timeout: Duration
 
@@ -37,43 +39,76 @@ package struct CoveyClient: Sendable {
     let events: Covey_V1_Events.Client<Transport>
     let tenants: Covey_V1_Tenants.Client<Transport>
     let audit: Covey_V1_Audit.Client<Transport>
+    /// Tokens, roles and the caller's identity.
+    package var access: AccessClient { AccessClient(client: self) }
+    let grpc: GRPCClient<Transport>
 
     /// Runs `body` with a connection, which is cut behind it.
     ///
     /// - Parameters:
     ///   - endpoint: The daemon.
-    ///   - tenant: The tenant of every call.
+    ///   - tenant: The tenant of every call; nil is the caller's own.
     ///   - timeout: How long a call may take that is not a stream.
     /// - Throws: what `body` throws; ``ErrorCode/unavailable`` with what to do where there is no daemon.
     package static func connect<Result: Sendable>(
-        to endpoint: DaemonEndpoint, tenant: String = "default", timeout: Duration = .seconds(30),
+        to endpoint: DaemonEndpoint, tenant: String? = nil, timeout: Duration = .seconds(30),
         _ body: @escaping @Sendable (CoveyClient) async throws -> Result
     ) async throws -> Result {
-        if let reason = unreachable(endpoint) { throw reason }
-        let transport: Transport
-        do {
-            transport = try Transport(
-                target: .unixDomainSocket(path: endpoint.socket, authority: "localhost"), transportSecurity: .plaintext,
-                config: .defaults { config in
-                    config.connection.flushCoalescing = nil
-                    config.connection.keepalive = .init(
-                        time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: false)
-                    config.http2.maxFrameSize = 1 << 20
-                    config.backoff.initial = .milliseconds(50)
-                    config.backoff.max = .seconds(1)
-                })
-        } catch { throw CoveyError(.internalError, "cannot connect to \(endpoint)", cause: error) }
-        let client = GRPCClient(transport: transport)
-        // Its end is not waited for: a program that has its answer ends, and the goodbye takes as long as the call.
-        let connections = Task { try await client.runConnections() }
-        defer { connections.cancel() }
-        return try await body(CoveyClient(client, endpoint: endpoint, tenant: tenant, timeout: timeout))
+        let config = Transport.Config.defaults { config in
+            config.connection.flushCoalescing = nil
+            config.connection.keepalive = .init(time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: false)
+            config.http2.maxFrameSize = 1 << 20
+            config.backoff.initial = .milliseconds(50)
+            config.backoff.max = .seconds(1)
+        }
+        func with<T>(_ client: GRPCClient<Transport>, _ body: (CoveyClient) async throws -> T) async throws -> T {
+            // Its end is not waited for: a program that has its answer ends, and the goodbye takes as long as the call.
+            let connections = Task { try await client.runConnections() }
+            defer { connections.cancel() }
+            return try await body(CoveyClient(client, endpoint: endpoint, tenant: tenant, timeout: timeout))
+        }
+        switch endpoint {
+        case .local(let path):
+            if let reason = unreachable(endpoint) { throw reason }
+            let transport: Transport
+            do {
+                transport = try Transport(
+                    target: .unixDomainSocket(path: path, authority: "localhost"), transportSecurity: .plaintext,
+                    config: config)
+            } catch { throw CoveyError(.internalError, "cannot connect to \(endpoint)", cause: error) }
+            return try await with(GRPCClient(transport: transport), body)
+        case .remote(let api):
+            let remote = try RemoteConnection(api)
+            var reason = ""
+            // A node may take connections and still not serve, so each gets its turn as the first.
+            for first in api.servers.indices {
+                let servers = Array(api.servers[first...] + api.servers[..<first])
+                let transport = try await remote.transport(to: servers, config: config)
+                let result = try await with(GRPCClient(transport: transport, interceptors: remote.interceptors)) {
+                    client -> Result? in
+                    var client = client
+                    do {
+                        let own = try await client.access.probe(within: .seconds(first + 1 < servers.count ? 5 : 20))
+                        client.tenant = tenant ?? own.tenant
+                    } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
+                        reason = error.causes.last ?? error.message
+                        return nil
+                    }
+                    return try await body(client)
+                }
+                if let result { return result }
+            }
+            throw remote.refusal
+                ?? CoveyError(
+                    .unavailable, "cannot reach the covey daemon at \(endpoint): \(reason)",
+                    remedy: "check the address, that the daemon runs with api.listen set, and that its port is open")
+        }
     }
 
-    private init(_ client: GRPCClient<Transport>, endpoint: DaemonEndpoint, tenant: String, timeout: Duration) {
+    private init(_ client: GRPCClient<Transport>, endpoint: DaemonEndpoint, tenant: String?, timeout: Duration) {
         self.endpoint = endpoint
-        self.tenant = tenant
-        self.timeout = timeout
+        (self.tenant, namedTenant) = (tenant ?? "\(Tenant.standard)", tenant ?? "")
+        (self.timeout, grpc) = (timeout, client)
         machines = .init(wrapping: client)
         consoles = .init(wrapping: client)
         images = .init(wrapping: client)
@@ -104,10 +139,11 @@ package struct CoveyClient: Sendable {
         ).description
     }
 
-    /// Why a daemon cannot be reached; nil where its socket takes connections.
+    /// Why a local daemon cannot be reached; nil where its socket takes connections, and for a remote one.
     package static func unreachable(_ endpoint: DaemonEndpoint) -> CoveyError? {
+        guard let socket = endpoint.socket else { return nil }
         do throws(SystemError) {
-            _ = try connectUnix(endpoint.socket)
+            _ = try connectUnix(socket)
             return nil
         } catch {
             if error.isErrno(EAGAIN) { return nil }
@@ -184,13 +220,24 @@ package struct CoveyClient: Sendable {
         }
     }
 
-    /// A call whose failure is told as what it is.
+    /// A call whose failure is told as what it is. It is repeated only if the daemon has turned it away and said when.
     func once<Result: Sendable>(_ body: @Sendable () async throws -> Result) async throws -> Result {
-        do {
-            let result = try await body()
-            outage.end()
-            return result
-        } catch { throw translate(error) }
+        var waited = Duration.zero
+        while true {
+            do {
+                let result = try await body()
+                outage.end()
+                return result
+            } catch {
+                guard let delay = (error as? RPCError)?.retryDelay, waited + delay < CoveyClient.patience else {
+                    throw translate(error)
+                }
+                // Longer each time, and at random, so that the callers who wait do not all come back at once.
+                let pause = delay + max(waited / 2, .milliseconds(10)) * Double.random(in: 0...1)
+                waited += pause
+                try await Task.sleep(for: pause)
+            }
+        }
     }
 
     private func translate(_ error: any Error) -> CoveyError {
@@ -198,10 +245,12 @@ package struct CoveyClient: Sendable {
         let sent = CoveyError(status)
         if sent.code == .unavailable, !Task.isCancelled, !status.isFromDaemon {
             outage.record()
-            let lost = CoveyError(
+            var lost = CoveyError(
                 .unavailable, "the connection to the covey daemon at \(endpoint) was lost",
                 remedy: "check that the daemon is running, then try again")
-            return (CoveyClient.unreachable(endpoint) ?? lost).about(ResourceReference("daemon", endpoint.socket))
+            if endpoint.socket == nil { lost.causes = [status.cause.map { "\($0)" } ?? status.message] }
+            let daemon = ResourceReference("daemon", endpoint.socket ?? "\(endpoint)")
+            return (CoveyClient.unreachable(endpoint) ?? lost).about(daemon)
         }
         if Task.isCancelled && sent.code != .cancelled && sent.remedy == nil {
             return CoveyError(.cancelled, "the call was cancelled")

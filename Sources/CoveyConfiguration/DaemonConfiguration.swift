@@ -76,4 +76,6 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var etcdAuthority: String?
     /// Seconds without a heartbeat after which the node counts as silent and kills its HA VMs.
     package var clusterTimeout: Int
+    /// How other computers are served.
+    package var remote: RemoteAccess
 }

@@ -62,7 +62,8 @@ package struct ResolvedConfiguration: Sendable {
             guestKernelArguments: try reader.kernelArguments(),
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
-            etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600))
+            etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
+            remote: try reader.remoteAccess())
         return ResolvedConfiguration(
             configuration: configuration, settings: try SettingKey.allCases.map { try reader.setting($0) })
     }
@@ -289,6 +290,31 @@ private struct SettingReader {
         }
     }
 
+    func remoteAccess() throws -> RemoteAccess {
+        var remote = RemoteAccess()
+        remote.listen = try endpoint(.apiListen).map { NodeAddress(ip: $0.address, port: $0.port) }
+        let names = try raw(.apiNames)
+        remote.names = try list(names.value).map { name in
+            let labels = name.lowercased().split(separator: ".", omittingEmptySubsequences: false)
+            guard IPAddress(name) != nil || labels.allSatisfy({ (try? Tenant(String($0))) != nil }) else {
+                throw refusal(.apiNames, name, names.source, "is not a DNS name or an IP address")
+            }
+            return name
+        }
+        remote.limits.reads = try number(.apiReads, 1...1_000_000)
+        remote.limits.writes = try number(.apiWrites, 1...1_000_000)
+        remote.limits.sessions = try number(.apiSessions, 1...1_000_000)
+        remote.limits.streams = try number(.apiStreams, 1...1_000_000)
+        let (issuer, source) = try raw(.oidcIssuer)
+        guard !issuer.isEmpty else { return remote }
+        guard issuer.hasPrefix("https://") else { throw refusal(.oidcIssuer, issuer, source, "is not an https URL") }
+        var oidc = OIDCSettings(issuer: issuer)
+        (oidc.audience, oidc.ca) = (try raw(.oidcAudience).value, try path(.oidcCA))
+        (oidc.userClaim, oidc.groupsClaim) = (try raw(.oidcUserClaim).value, try raw(.oidcGroupsClaim).value)
+        remote.oidc = oidc
+        return remote
+    }
+
     private func list(_ value: String) -> [String] {
         value.split(whereSeparator: { $0 == "," || $0.isWhitespace }).map { String($0) }
     }
@@ -327,6 +353,13 @@ private struct SettingReader {
     private static func standard(_ key: SettingKey, _ folders: Folders) -> String {
         switch key {
         case .apiRateLimit: "1000"
+        case .apiReads: "\(RemoteLimits().reads)"
+        case .apiSessions: "\(RemoteLimits().sessions)"
+        case .apiStreams: "\(RemoteLimits().streams)"
+        case .apiWrites: "\(RemoteLimits().writes)"
+        case .oidcAudience: OIDCSettings(issuer: "").audience
+        case .oidcGroupsClaim: OIDCSettings(issuer: "").groupsClaim
+        case .oidcUserClaim: OIDCSettings(issuer: "").userClaim
         case .clusterTimeout: "11"
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
@@ -340,7 +373,8 @@ private struct SettingReader {
         case .catalogCA, .catalogSources, .etcdAuthority, .etcdJoin, .etcdListen, .guestCA, .guestProxy, .imageMirror,
             .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
-            .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup:
+            .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,
+            .oidcIssuer:
             ""
         case .socketPath: folders.socket
         case .store: "sqlite"

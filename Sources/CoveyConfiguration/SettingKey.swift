@@ -1,5 +1,11 @@
 /// A setting's name in the file; `COVEY_` and the name in capitals with `_` is its environment variable.
 package enum SettingKey: String, CaseIterable, Sendable {
+    case apiReads = "api.limits.reads"
+    case apiSessions = "api.limits.sessions"
+    case apiStreams = "api.limits.streams"
+    case apiWrites = "api.limits.writes"
+    case apiListen = "api.listen"
+    case apiNames = "api.names"
     case apiRateLimit = "api.rate-limit"
     case catalogCA = "catalog.ca"
     case catalogSources = "catalog.sources"
@@ -22,6 +28,11 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case networkResolvers = "network.resolvers"
     case networkTaps = "network.taps"
     case nodeName = "node.name"
+    case oidcAudience = "oidc.audience"
+    case oidcCA = "oidc.ca"
+    case oidcGroupsClaim = "oidc.groups-claim"
+    case oidcIssuer = "oidc.issuer"
+    case oidcUserClaim = "oidc.user-claim"
     case programGuard = "program.guard"
     case programGuest = "program.guest"
     case programQEMU = "program.qemu"
@@ -42,24 +53,18 @@ package enum SettingKey: String, CaseIterable, Sendable {
     }
 
     /// Whether a daemon that runs goes by another value as soon as it is told to read its configuration again (SIGHUP).
-    package var isLive: Bool {
-        switch self {
-        case .apiRateLimit, .logLevel, .machineCPUs, .machineMemory: true
-        case .catalogCA, .catalogSources, .clusterTimeout, .consoleLimit, .diskStrategy, .etcdAuthority, .etcdJoin,
-            .etcdListen,
-            .guestCA, .guestKernelArguments,
-            .guestProxy, .imageMirror, .machineAccel, .networkMode, .networkNames, .networkResolvers, .networkTaps,
-            .nodeName, .programGuard, .programGuest, .programQEMU, .programCloudHypervisor, .registryAuthorities,
-            .registryMirrors,
-            .registryPlainHTTP, .socketGroup, .socketPath, .store:
-            false
-        }
-    }
+    package var isLive: Bool { [.apiRateLimit, .logLevel, .machineCPUs, .machineMemory].contains(self) }
 
     /// What it is for, for people.
     package var explanation: String {
         switch self {
-        case .apiRateLimit: "API calls allowed per second and user"
+        case .apiReads: "calls per second that only read, for each remote subject"
+        case .apiSessions: "calls per second that use something, such as exec, for each remote subject"
+        case .apiStreams: "calls that each remote subject may have open"
+        case .apiWrites: "calls per second that change something, for each remote subject"
+        case .apiListen: "ADDRESS:PORT for remote users, over TLS; a node also serves them at its own address"
+        case .apiNames: "comma-separated DNS names and addresses to add to the API's certificate"
+        case .apiRateLimit: "API calls allowed per second and user of the local socket"
         case .catalogCA: "PEM file of additional CAs for HTTPS catalogs"
         case .catalogSources: "image and kernel catalogs, as space-separated NAME=URL#KEY"
         case .clusterTimeout: "seconds without a heartbeat after which this node counts as silent and kills its HA VMs"
@@ -85,6 +90,11 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .networkResolvers: "upstream DNS servers (default: the host's)"
         case .networkTaps: "number of tap devices to create in advance"
         case .nodeName: "node name, unique within the store (default: the host name)"
+        case .oidcAudience: "audience that a JWT must name"
+        case .oidcCA: "PEM file of additional CAs for the OIDC issuer"
+        case .oidcGroupsClaim: "claim of a JWT that lists the user's groups"
+        case .oidcIssuer: "https URL of the OpenID Connect issuer whose JWTs are accepted"
+        case .oidcUserClaim: "claim of a JWT that names the user"
         case .programGuard: "path of covey-guard (default: next to covey)"
         case .programGuest: "path of covey-guest (default: next to covey)"
         case .programQEMU: "path of qemu-system-x86_64 (default: found in PATH)"

@@ -10,6 +10,7 @@ internal import CoveyGuestChannel
 internal import CoveyGuestProtocol
 package import CoveyModel
 internal import CoveyNode
+internal import CoveyOIDC
 internal import CoveyQEMU
 internal import CoveyRegistry
 internal import CoveyRootDisks
@@ -208,7 +209,8 @@ package struct Daemon: Sendable {
             ids: ids,
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])
-            }, controls: controls, cluster: cluster, peers: peers, audit: audit, logger: logger)
+            }, controls: controls, verifyJWT: settings.remote.oidc.map(Self.verifier), cluster: cluster, peers: peers,
+            audit: audit, logger: logger)
         try await makeDefaultNetwork(networking.host, repositories)
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
         let report = NodeReport(
@@ -253,10 +255,9 @@ package struct Daemon: Sendable {
             let controller = MembershipController(
                 host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, certificates: certificates,
                 state: state, member: member, pool: pool, logger: logger)
-            loops += [
-                { try await controller.run() },
-                { try await server.servePeers(artifacts: shelf, machines: agent.receiver) },
-            ]
+            loops += [{ try await controller.run() }, { try await server.serveTCP(node: (shelf, agent.receiver)) }]
+        } else if settings.remote.listen != nil {
+            loops.append { try await server.serveTCP() }
         }
         let ending = Guarded(Ending.stopped)
         let changes = LoopService {
@@ -385,7 +386,7 @@ package struct Daemon: Sendable {
     }
 
     private func serverSettings(_ identity: Identity, _ host: HostReader) -> ServerSettings {
-        ServerSettings(
+        var server = ServerSettings(
             socket: settings.paths.socket, socketGroup: settings.socketGroup, node: identity.node,
             version: DaemonVersion(
                 version: CoveyVersion.current, commit: settings.commit, instance: "\(identity.instance)",
@@ -395,6 +396,18 @@ package struct Daemon: Sendable {
             limits: MachineLimits(cpus: host.cpus, memory: host.memory), architecture: host.architecture,
             rateLimit: settings.rateLimit.map { RateLimit(configured: $0) } ?? RateLimit(),
             catalogs: settings.catalogs.map(\.name))
+        server.remote = settings.remote
+        server.remote.names.append(host.name)
+        return server
+    }
+
+    private static func verifier(for oidc: OIDCSettings) -> JWTVerifier {
+        let verifier = OIDCVerifier(oidc, now: now) { url in
+            try await withDeadline(.seconds(10), "asking the OIDC issuer") {
+                try await HTTPSession.with(trusting: oidc.ca.map { [$0] } ?? []) { try await $0.document(at: url) }
+            }
+        }
+        return { try await verifier.verify($0) }
     }
 
     private var controls: DaemonControls {
@@ -428,28 +441,5 @@ package struct Daemon: Sendable {
             $0.driverFacts.available || $1 < .seconds(60)
         }
         return FirecrackerDriver(reactor: reactor, supervisor: supervisor, facts: { await facts.value() })
-    }
-}
-
-/// Something of the host that costs a look, and is looked at again only when it may have changed.
-actor Remembered<Value: Sendable> {
-    private let read: @Sendable () async -> Value
-    private let isFresh: @Sendable (Value, Duration) -> Bool
-    private var last: (value: Value, read: ContinuousClock.Instant)?
-
-    /// A value that is read by `read`, and again where `isFresh` says no of it and its age.
-    init(
-        _ read: @escaping @Sendable () async -> Value, isFresh: @escaping @Sendable (Value, Duration) -> Bool
-    ) {
-        self.read = read
-        self.isFresh = isFresh
-    }
-
-    /// The value.
-    func value() async -> Value {
-        if let last, isFresh(last.value, last.read.duration(to: .now)) { return last.value }
-        let value = await read()
-        last = (value, .now)
-        return value
     }
 }

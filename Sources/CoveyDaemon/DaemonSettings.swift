@@ -28,6 +28,8 @@ package struct DaemonSettings: Sendable {
     package var node: NodeSettings
     /// Calls a second that one user may make; nil is the server's default.
     package var rateLimit: Int?
+    /// How other computers are served.
+    package var remote = RemoteAccess()
     /// The address of the store, `etcd://…`, or `etcd` for a member of the root's own; nil is a file below the root.
     package var store: String?
     /// The node's name among the daemons of one store; nil is the host's.

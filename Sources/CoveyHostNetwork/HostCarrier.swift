@@ -134,7 +134,8 @@ final class HostCarrier: Sendable {
         var plan = FirewallPlan(networks, names: names, hasIPv6: hasIPv6)
         for (tap, name) in pass.taps { plan.add(tap.interface, tap: name) }
         plan.nodes = wanted.overlay.map { Overlay(local: $0.local, peers: $0.peers) }
-        plan.ports = hold(&pass, &state, hasIPv6: hasIPv6)
+        plan.ports = hold(
+            &pass, &state, restricted: Set(wanted.networks.filter { $0.reach != nil }.map(\.id)), hasIPv6: hasIPv6)
         // A machine that nobody knows is kept from everything.
         if networks.isEmpty && !hasLeft {
             // An idle node still answers the probes of its peers.
@@ -179,7 +180,10 @@ final class HostCarrier: Sendable {
     /// What was seen that somebody should know of.
     var remarks: [String] { noted.withLock { $0 } + hostFirewallProblems.withLock { $0 } }
 
-    private func hold(_ pass: inout Pass, _ state: inout State, hasIPv6: Bool) -> [FirewallPlan.Port] {
+    /// - Parameter restricted: The networks whose tenants are not told who else uses the host.
+    private func hold(_ pass: inout Pass, _ state: inout State, restricted: Set<NetworkID>, hasIPv6: Bool)
+        -> [FirewallPlan.Port]
+    {
         var led: [FirewallPlan.Port] = []
         var owners: [PortHolds.Place: String] = [:]
         let places = pass.taps.flatMap { $0.tap.interface.ports.map { PortHolds.Place($0) } }
@@ -195,9 +199,11 @@ final class HostCarrier: Sendable {
                     owners[place] = interface.name
                     led.append(FirewallPlan.Port(port: port, target: target))
                 } catch {
-                    pass.problems.append(
-                        NetworkProblem(
-                            key: interface.key, network: interface.network, error: CoveyError.wrapping(error)))
+                    var error = CoveyError.wrapping(error)
+                    if error.code == .conflict, restricted.contains(interface.network) {
+                        error = taken(place, by: "another process or VM")
+                    }
+                    pass.problems.append(NetworkProblem(key: interface.key, network: interface.network, error: error))
                 }
             }
         }

@@ -26,6 +26,8 @@ package struct HostedNetwork: Hashable, Sendable {
     package var name: String
     /// What is wanted of it; ``NetworkSpec/egress`` counts where an interface has no policy of its own.
     package var spec: NetworkSpec
+    /// What its tenant may reach, whatever the egress policy says; nil is everything.
+    package var reach: AddressPolicy?
 
     /// Makes one.
     package init(id: NetworkID, tenant: String, name: String, spec: NetworkSpec) {

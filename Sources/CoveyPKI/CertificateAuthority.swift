@@ -70,6 +70,21 @@ package struct CertificateAuthority: Sendable {
             now: now, lifetime: lifetime)
     }
 
+    /// Issues a server certificate for DNS names and addresses.
+    package func issue(serverNames: [String], now: Date, lifetime: TimeInterval) throws -> KeyPair {
+        let leafKey = P256.Signing.PrivateKey()
+        let names = serverNames.map { name -> GeneralName in
+            switch IPAddress(name) {
+            case .v4(let four): .ipAddress(ASN1OctetString(contentBytes: four.bytes[...]))
+            case .v6(let six): .ipAddress(ASN1OctetString(contentBytes: six.bytes[...]))
+            case nil: .dnsName(name)
+            }
+        }
+        let leaf = try sign(
+            leafKey.publicKey, name: "covey API", names: names, isServer: true, now: now, lifetime: lifetime)
+        return (leaf, leafKey.pemRepresentation)
+    }
+
     private func sign(
         _ publicKey: P256.Signing.PublicKey, name: String, names: [GeneralName], isServer: Bool, now: Date,
         lifetime: TimeInterval

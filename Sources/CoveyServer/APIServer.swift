@@ -6,13 +6,14 @@ internal import CoveySystem
 package import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 package import Logging
+internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
-/// The API on a Unix socket and, in a cluster, on TCP for the other nodes.
+/// The API on a Unix socket, and on TCP for remote users and other nodes.
 package final class APIServer: Sendable {
     private let context: ServiceContext
-    private let authorizer: any Authorizer
+    private let authenticator: Authenticator
     private let descriptors: APIDescriptors
     private let logger: Logger
     private let shutdown = ShutdownSignal()
@@ -29,13 +30,14 @@ package final class APIServer: Sendable {
     ///   - ids: Makes request ids for callers that give none.
     ///   - storeConditions: What is known of the store and of this process this moment.
     ///   - controls: What may be asked of this process.
+    ///   - verifyJWT: Nil accepts no JWTs.
     ///   - cluster: This host's membership.
     ///   - peers: Where calls for other nodes are forwarded.
     ///   - audit: Where calls are recorded.
     package init(
         settings: ServerSettings, repositories: Repositories, gateway: any NodeGateway, ids: IdentifierSource,
         storeConditions: @escaping @Sendable () -> [Condition] = { [] },
-        controls: DaemonControls = DaemonControls(), authorizer: any Authorizer = SocketAuthorizer(),
+        controls: DaemonControls = DaemonControls(), verifyJWT: JWTVerifier? = nil,
         cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) throws {
         var context = ServiceContext(
@@ -43,9 +45,9 @@ package final class APIServer: Sendable {
             storeConditions: storeConditions, controls: controls)
         (context.cluster, context.peers) = (cluster, peers)
         self.context = context
-        let start = ContinuousClock.now
-        limiter = CallLimiter(settings.rateLimit) { ContinuousClock.now - start }
-        self.authorizer = authorizer
+        limiter = CallLimiter(settings.rateLimit, remote: settings.remote.limits, now: context.elapsed)
+        authenticator = Authenticator(
+            context.access, nodes: repositories.nodes, now: repositories.now, verify: verifyJWT)
         self.audit = audit
         self.logger = logger
         descriptors = try APIDescriptors()
@@ -111,36 +113,60 @@ package final class APIServer: Sendable {
         }
     }
 
-    /// Serves the other nodes until it is cancelled; on a voter also those that want to join.
-    package func servePeers(artifacts: any ArtifactSource, machines: any MachineReceiver) async throws {
-        guard let host = context.cluster, let identity = host.identity else { return }
-        let (tls, repositories) = (try NodeTLS(identity), context.repositories)
-        func transport(_ port: UInt16, verifiesClients: Bool) throws -> HTTP2ServerTransport.Posix {
-            var config = transportConfiguration
-            if !verifiesClients { config.rpc.maxRequestPayloadSize = 64 << 10 }
-            let ip = "\(identity.address.ip)"
-            return HTTP2ServerTransport.Posix(
-                address: ip.contains(":") ? .ipv6(host: ip, port: Int(port)) : .ipv4(host: ip, port: Int(port)),
-                transportSecurity: try tls.server(verifiesClients: verifiesClients), config: config)
+    /// Serves remote users and other nodes until it is cancelled; on a voter also hosts that want to join.
+    ///
+    /// - Parameters:
+    ///   - node: What other nodes ask of this one; nil on a standalone host.
+    ///   - onListening: Gets each port that it has bound.
+    package func serveTCP(
+        node: (artifacts: any ArtifactSource, machines: any MachineReceiver)? = nil,
+        onListening: @escaping @Sendable (UInt16) -> Void = { _ in }
+    ) async throws {
+        let (identity, remote) = (context.cluster?.identity, context.settings.remote)
+        let addresses = [remote.listen, identity.flatMap { remote.covers($0.address) ? nil : $0.address }].compactMap(
+            \.self)
+        let names = [remote.listen, identity?.address].compactMap { $0.map { "\($0.ip)" } } + remote.names
+        let listener = try TLSListener(
+            APICertificate(context.repositories.access, cache: context.access, names: names), node: identity)
+        var config = transportConfiguration
+        config.connection.maxIdleTime = .seconds(1800)
+        config.channelDebuggingCallbacks.onAcceptTCPConnection = listener.accepted
+        config.channelDebuggingCallbacks.onBindTCPListener = { channel in
+            if let port = channel.localAddress?.port { onListening(UInt16(port)) }
+            return channel.eventLoop.makeSucceededVoidFuture()
         }
-        let api = makeServer(
-            try transport(identity.address.port, verifiesClients: true),
-            callers: .nodeCertificate { node in try await ifFound { try await repositories.nodes.get(node) } != nil },
-            extra: [PeerService(nodes: repositories.nodes, host: host, artifacts: artifacts, machines: machines)])
-        let enrollment = GRPCServer(
-            transport: try transport(identity.address.joinPort, verifiesClients: false),
-            services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
-        do {
-            try await withThrowingDiscardingTaskGroup { group in
-                group.addTask { try await api.serveUntilCancelled() }
-                if identity.isVoter { group.addTask { try await enrollment.serveUntilCancelled() } }
+        var extra: [any RegistrableRPCService] = []
+        if let node, let host = context.cluster {
+            let nodes = context.repositories.nodes
+            extra = [PeerService(nodes: nodes, host: host, artifacts: node.artifacts, machines: node.machines)]
+        }
+        try await withThrowingDiscardingTaskGroup { group in
+            for address in addresses {
+                let transport = HTTP2ServerTransport.Posix(
+                    address: .init(address), transportSecurity: .plaintext, config: config)
+                let server = makeServer(transport, callers: .tls(authenticator), extra: extra)
+                group.addTask { try await Self.serve(server, at: address) }
             }
-        } catch {
+            guard let host = context.cluster, let identity, identity.isVoter else { return }
+            let address = NodeAddress(ip: identity.address.ip, port: identity.address.joinPort)
+            var config = transportConfiguration
+            config.rpc.maxRequestPayloadSize = 64 << 10
+            let enrollment = GRPCServer(
+                transport: HTTP2ServerTransport.Posix(
+                    address: .init(address), transportSecurity: try NodeTLS(identity).enrollmentServer(), config: config
+                ),
+                services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
+            group.addTask { try await Self.serve(enrollment, at: address) }
+        }
+    }
+
+    private static func serve(_ server: GRPCServer<HTTP2ServerTransport.Posix>, at address: NodeAddress) async throws {
+        do { try await server.serveUntilCancelled() } catch {
             // The transport wraps a cancellation in an error of its own.
             try Task.checkCancellation()
             throw CoveyError(
-                .unavailable, "cannot serve other nodes at \(identity.address): \(error)",
-                remedy: "check that this host still has that address, and that its ports are free")
+                .unavailable, "cannot listen at \(address): \(error)",
+                remedy: "check that this host has that address, and that the port is free")
         }
     }
 
@@ -151,7 +177,7 @@ package final class APIServer: Sendable {
         _ transport: Transport, callers: CallerSource, extra: [any RegistrableRPCService] = []
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
-            callers: callers, authorizer: authorizer, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
+            callers: callers, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
             limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, logger: logger)
         let auditing: [any RegistrableRPCService] = audit.map { [AuditService(context: context, log: $0)] } ?? []
         return GRPCServer(
@@ -165,7 +191,8 @@ package final class APIServer: Sendable {
                 MonitoringService(context), NodeService(context), SystemService(context), StreamService(context),
                 EventService(context), HealthService(health),
                 ClusterService(context: context), ReflectionService(descriptors),
-                TenantService(repositories: context.repositories),
+                TenantService(repositories: context.repositories), AuthService(context: context),
+                TokenService(context: context), RoleService(context: context),
             ] + auditing + extra, interceptors: [chain])
     }
 
@@ -186,5 +213,14 @@ package final class APIServer: Sendable {
         config.channelDebuggingCallbacks.onAcceptTCPConnection = PeerCredentials.accepted
         config.channelDebuggingCallbacks.onAcceptHTTP2Stream = PeerCredentials.opened
         return config
+    }
+}
+
+extension GRPCNIOTransportCore.SocketAddress {
+    fileprivate init(_ address: NodeAddress) {
+        switch address.ip {
+        case .v4: self = .ipv4(host: "\(address.ip)", port: Int(address.port))
+        case .v6: self = .ipv6(host: "\(address.ip)", port: Int(address.port))
+        }
     }
 }

@@ -22,6 +22,8 @@ package struct ServerSettings: Sendable {
     package var catalogs: [String]
     /// How long a call to a node may take that is not a stream.
     package var nodeTimeout: Duration
+    /// How other computers are served.
+    package var remote = RemoteAccess()
     /// The largest request.
     package var largestMessage: ByteCount
 

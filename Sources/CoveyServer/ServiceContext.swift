@@ -25,6 +25,10 @@ package struct ServiceContext: Sendable {
     var cluster: (any ClusterHost)?
     /// The other nodes; nil outside a cluster.
     var peers: PeerPool?
+    /// The roles, tokens and grants.
+    let access: AccessCache
+    /// The time since the server was created.
+    let elapsed: @Sendable () -> Duration
     /// The snapshots that are being copied to this node.
     let replications = Turns<SnapshotID>()
 
@@ -40,6 +44,9 @@ package struct ServiceContext: Sendable {
         self.storeConditions = storeConditions
         self.controls = controls
         live = LiveSettings(settings.defaults)
+        let start = ContinuousClock.now
+        elapsed = { .now - start }
+        access = AccessCache(repositories.access, elapsed: elapsed)
     }
 
     /// What a machine may be.

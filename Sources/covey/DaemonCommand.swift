@@ -105,6 +105,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.catalogCA = configuration.catalogCA
         settings.imageMirror = configuration.imageMirror
         settings.rateLimit = configuration.rateLimit
+        settings.remote = configuration.remote
         settings.store = configuration.store
         settings.nodeName = configuration.nodeName
         settings.etcd = configuration.etcd

@@ -24,6 +24,12 @@ import Testing
         ["node", "uncordon", "a"], ["node", "drain", "a"], ["vm", "migrate", "web", "--to", "b"],
         ["tenant", "create", "ci"], ["tenant", "ls"], ["tenant", "inspect", "ci"], ["tenant", "rm", "ci"],
         ["quota", "set", "ci", "--vms", "5"], ["quota", "show", "ci"], ["audit", "ls"], ["audit", "verify"],
+        ["tenant", "set", "ci", "--allow", "none"], ["login", "https://a"], ["context", "ls"], ["context", "use", "a"],
+        ["context", "rm", "a"], ["auth", "whoami"], ["auth", "can-i", "create", "vm"], ["auth", "ca"],
+        ["token", "create", "ci", "--role", "viewer"], ["token", "ls"], ["token", "rm", "ci"], ["role", "ls"],
+        ["role", "create", "r", "--allow", "vm:*"], ["role", "inspect", "r"], ["role", "rm", "r"],
+        ["role", "grant", "r", "user:u"], ["role", "revoke", "r", "user:u"], ["image", "share", "nginx"],
+        ["kernel", "share", "--off", "debian"],
         ["cluster", "rotate-ca"], ["cluster", "hold", "15m"],
         ["node", "rm", "a"], ["cluster", "init", "--advertise", "10.0.0.1"],
         ["cluster", "join", "--advertise", "10.0.0.2", "--token", "-"], ["cluster", "leave"], ["cluster", "status"],
@@ -99,7 +105,8 @@ import Testing
             Self.verbs.map { words in
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
-                    "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit",
+                    "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
+                    "role",
                 ]
                 .contains(
                     words[0])

@@ -1,3 +1,4 @@
+import CoreFoundation
 import CoveyAPI
 import CoveyClient
 import CoveyModel
@@ -9,16 +10,6 @@ import Synchronization
 import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct AccessTests {
-    /// Refuses what changes anything, and remembers who asked.
-    final class ReadersOnly: Authorizer {
-        let asked = Mutex<[(caller: Caller, permission: Permission, tenant: Tenant?)]>([])
-
-        func authorize(_ caller: Caller, _ permission: Permission, tenant: Tenant?) async throws {
-            asked.withLock { $0.append((caller, permission, tenant)) }
-            guard permission.verb == .read else { throw CoveyError(.denied, "\(caller) may only read") }
-        }
-    }
-
     @Test("every method has a rule, and no rule is for a method that is not there")
     func rules() throws {
         let methods = Set(try APIDescriptors().methods.map(\.path))
@@ -35,11 +26,13 @@ import Testing
             "ImportSnapshotRequest", "UnpackRequest", "DialRequest", "OpenShellRequest",
         ]
         for method in try APIDescriptors().methods {
-            guard case .tenant(let permission) = MethodRules.table[method.path] else { continue }
+            guard let rule = MethodRules.table[method.path], rule.scope == .tenant else { continue }
             let name = method.input.split(separator: ".").last.map { String($0) } ?? ""
             if wrapped.contains(name) { continue }
             #expect(method.inputFields.contains("tenant"), "\(method.path)")
-            if permission.verb != .read && permission.verb != .use {
+            if let main = rule.permissions.first, ![.read, .use].contains(main.verb),
+                ![.token, .role].contains(main.kind)
+            {
                 #expect(method.inputFields.contains("request_id"), "\(method.path)")
             }
         }
@@ -47,26 +40,9 @@ import Testing
 
     @Test("the caller is the socket's peer, whatever the client says")
     func peer() async throws {
-        let authorizer = ReadersOnly()
-        try await TestServer.with(authorizer: authorizer) { test in
-            _ = try await test.call { try await $0.listMachines() }
-            let asked = authorizer.asked.withLock { $0 }
-            #expect(asked.map(\.caller) == [Caller(uid: getuid())])
-            #expect(asked.map(\.permission) == [Permission(.vm, .read)])
-            #expect(asked.first?.tenant == .standard)
-        }
-    }
-
-    @Test("a caller without the permission is denied and changes nothing")
-    func denied() async throws {
-        try await TestServer.with(authorizer: ReadersOnly()) { test in
-            try await test.addKernel()
-            let error = await failure {
-                try await test.call { try await $0.createMachine(MachineRequest(image: "busybox")) }
-            }
-            #expect(error?.code == .denied)
-            #expect(try await test.repositories.machines.list().items.isEmpty)
-            #expect(try await test.repositories.images.list().items.isEmpty)
+        try await TestServer.with { test in
+            let identity = try await test.call { try await $0.access.whoAmI() }
+            #expect(identity.subject == "uid:\(getuid())" && identity.grants.map(\.role) == [Role.clusterAdmin])
         }
     }
 
@@ -83,15 +59,19 @@ import Testing
         }
     }
 
-    @Test("buckets fill with time and are one a caller")
-    func buckets() throws {
-        var buckets = TokenBuckets(RateLimit(perSecond: 2, burst: 2))
-        let first = Caller(uid: 1)
-        try buckets.take(first, at: .zero)
-        try buckets.take(first, at: .zero)
-        #expect(throws: CoveyError.self) { try buckets.take(first, at: .milliseconds(400)) }
-        try buckets.take(Caller(uid: 2), at: .milliseconds(400))
-        try buckets.take(first, at: .milliseconds(500))
+    @Test("buckets fill with time, are one for each key, and are dropped when they are full")
+    func buckets() {
+        let limit = RateLimit(perSecond: 2, burst: 2)
+        var buckets = TokenBuckets()
+        for _ in 0..<2 {
+            #expect(buckets.wait(for: "a", limit, at: .zero) == .zero)
+            buckets.take("a", limit, at: .zero)
+        }
+        #expect(buckets.wait(for: "a", limit, at: .milliseconds(400)) == .milliseconds(100))
+        #expect(buckets.wait(for: "b", limit, at: .milliseconds(400)) == .zero)
+        #expect(buckets.wait(for: "a", limit, at: .milliseconds(500)) == .zero)
+        for number in 0..<10_000 { buckets.take("\(number)", limit, at: .seconds(number)) }
+        #expect(buckets.count <= 1024)
     }
 
     @Test("a request id that is no printable text is invalid, and so is a tenant that is no label")
@@ -157,7 +137,7 @@ import Testing
     func second() async throws {
         try await TestServer.with { test in
             let other = try await TestServer(
-                folder: parentFolder(test.settings.socket), limit: RateLimit(), authorizer: SocketAuthorizer())
+                folder: parentFolder(test.settings.socket))
             let error = await failure { try await other.server.run() }
             #expect(error?.code == .conflict)
             #expect(try await test.call { try await $0.version() }.version == "1.2.3")

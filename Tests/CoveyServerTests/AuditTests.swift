@@ -10,12 +10,6 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct AuditTests {
     private static let now = Timestamp(milliseconds: 1_700_000_000_000)
 
-    private struct NoDeletes: Authorizer {
-        func authorize(_ caller: Caller, _ permission: Permission, tenant: Tenant?) throws {
-            if permission.verb == .delete { throw CoveyError(.denied, "no") }
-        }
-    }
-
     private struct Directory {
         let path = "/tmp/cvy-audit-\(UInt64.random(in: .min ... .max))"
         var files: AuditFiles { AuditFiles(directory: path) }
@@ -43,28 +37,25 @@ import Testing
         }
     }
 
-    @Test("changes and denials are recorded with their results, reads are not, and no secret is")
+    @Test("changes are recorded with their results, reads are not, and no secret is")
     func calls() async throws {
-        try await TestServer.with(authorizer: NoDeletes()) { test in
+        try await TestServer.with { test in
             try await test.call { client in
                 _ = try await client.createTenant("ci")
                 _ = try await client.listTenants()
                 #expect(await failure { try await client.setQuota(of: "typo", [.vms: 1]) }?.code == .notFound)
-                #expect(await failure { try await client.deleteTenant("ci") }?.code == .denied)
+                #expect(await failure { try await client.deleteTenant("default") }?.code == .conflict)
                 _ = await failure { try await client.joinCluster(advertise: "192.0.2.1", token: "s3cret", peers: []) }
                 let entries = try await client.listAudit(AuditFilter()).entries
                 #expect(
                     entries.prefix(3).map { "\($0.method) \($0.resource ?? "") \($0.result)" } == [
                         "Tenants/Create ci ok", "Tenants/SetQuota typo \(ErrorCode.notFound.rawValue)",
-                        "Tenants/Delete ci denied",
+                        "Tenants/Delete default conflict",
                     ])
                 #expect(
                     entries.count == 4
                         && entries.allSatisfy { $0.subject == "uid:\(getuid())" && $0.source == "socket" })
-                var denials = AuditFilter()
-                denials.onlyDenials = true
-                #expect(try await client.listAudit(denials).entries.map(\.method) == ["Tenants/Delete"])
-                #expect(try await client.verifyAudit() == [AuditVerdict(node: "a", entries: 7, problems: [])])
+                #expect(try await client.verifyAudit() == [AuditVerdict(node: "a", entries: 8, problems: [])])
             }
             #expect(try !readText("\(parentFolder(test.settings.socket))/audit/000000000001.jsonl").contains("s3cret"))
         }

@@ -12,7 +12,7 @@ import Testing
         try makeFolder(folder)
         defer { try? removeTree(folder) }
         for round in 0..<20 {
-            let test = try await TestServer(folder: folder, limit: RateLimit(), authorizer: SocketAuthorizer())
+            let test = try await TestServer(folder: folder)
             let (ready, isReady) = AsyncStream<Void>.makeStream()
             let running = Task {
                 defer { isReady.finish() }
@@ -21,11 +21,11 @@ import Testing
             for await _ in ready {}
             _ = try await test.call { try await $0.version() }
             for index in 0..<32 {
-                _ = try? connectUnix(test.endpoint.socket)
+                _ = try? connectUnix(test.settings.socket)
                 if index == round { running.cancel() }
             }
             _ = await running.result
-            #expect(!fileExists(test.endpoint.socket))
+            #expect(!fileExists(test.settings.socket))
         }
     }
 }

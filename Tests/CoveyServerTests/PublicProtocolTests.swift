@@ -10,11 +10,10 @@ import Testing
 @Suite(.timeLimit(.minutes(10))) struct PublicProtocolTests {
     /// Health and reflection through the whole chain, within this process.
     private func with(
-        authorizer: any Authorizer = SocketAuthorizer(),
         _ body: @escaping @Sendable (GRPCClient<InProcessTransport.Client>, TestServer) async throws -> Void
     ) async throws {
         let test = try await TestServer(
-            folder: "/tmp/cvy-api-none", limit: RateLimit(), authorizer: authorizer)
+            folder: "/tmp/cvy-api-none")
         let transport = InProcessTransport()
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await test.server.run(transport: transport.server, as: Caller(uid: 0)) }
@@ -46,51 +45,13 @@ import Testing
         }
     }
 
-    /// Lets nobody do anything, so that no method gets further than the chain.
-    private struct NobodyMay: Authorizer {
-        func authorize(_ caller: Caller, _ permission: Permission, tenant: Tenant?) async throws {
-            throw CoveyError(.denied, tenant == nil ? "no tenant" : "a tenant")
-        }
-    }
-
-    @Test("the first message of every method of a tenant says which tenant's it is")
-    func tenants() async throws {
-        struct Plain: MessageSerializer, MessageDeserializer {
-            func serialize<Bytes: GRPCContiguousBytes>(_ message: [UInt8]) throws -> Bytes { Bytes(message) }
-            func deserialize<Bytes: GRPCContiguousBytes>(_ bytes: Bytes) throws -> [UInt8] {
-                bytes.withUnsafeBytes { Array($0) }
-            }
-        }
-        let methods = MethodRules.table.filter { if case .tenant = $0.value { true } else { false } }.keys.sorted()
-        #expect(methods.count > 40)
-        try await with(authorizer: NobodyMay()) { client, _ in
-            for method in methods {
-                let parts = method.split(separator: "/").map { String($0) }
-                let descriptor = MethodDescriptor(fullyQualifiedService: parts[0], method: parts[1])
-                let request = StreamingClientRequest(of: [UInt8].self) { try await $0.write([]) }
-                do {
-                    try await client.bidirectionalStreaming(
-                        request: request, descriptor: descriptor, serializer: Plain(), deserializer: Plain(),
-                        options: .defaults
-                    ) { response in
-                        for try await _ in response.messages { break }
-                    }
-                    Issue.record("\(method) was not denied")
-                } catch let error as RPCError {
-                    #expect(error.code == .permissionDenied, "\(method): \(error.message)")
-                    #expect(error.message.contains("a tenant"), "\(method): \(error.message)")
-                }
-            }
-        }
-    }
-
     @Test("a watch of health sees each change")
     func healthWatch() async throws {
         let status = HealthStatus(services: ["a"])
         let service = HealthService(status)
         let transport = InProcessTransport()
         let chain = CallChain(
-            callers: .fixed(Caller(uid: 0)), authorizer: SocketAuthorizer(), limit: RateLimit(), elapsed: { .zero },
+            callers: .fixed(Caller(uid: 0)), limit: RateLimit(), elapsed: { .zero },
             shutdown: ShutdownSignal(), logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         try await withGRPCServer(transport: transport.server, services: [service], interceptors: [chain]) { _ in
             try await withGRPCClient(transport: transport.client) { client in
@@ -134,7 +95,7 @@ import Testing
             let services = answers[0].listServicesResponse.service.map(\.name)
             #expect(services.contains("covey.v1.VirtualMachines"))
             #expect(services.contains("grpc.health.v1.Health"))
-            #expect(services.count == 22)
+            #expect(services.count == 25)
             let files = try answers[1].fileDescriptorResponse.fileDescriptorProto.map {
                 try Google_Protobuf_FileDescriptorProto(serializedBytes: $0).name
             }

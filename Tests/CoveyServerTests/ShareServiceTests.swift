@@ -71,7 +71,7 @@ import Testing
     @Test("a caller who did not come by the host's own socket shares nothing, whatever it says of itself")
     func remote() async throws {
         let test = try await TestServer(
-            folder: "/tmp/cvy-api-none", limit: RateLimit(), authorizer: SocketAuthorizer())
+            folder: "/tmp/cvy-api-none")
         try await test.addKernel()
         let transport = InProcessTransport()
         try await withThrowingTaskGroup(of: Void.self) { group in

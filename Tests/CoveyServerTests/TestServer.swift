@@ -17,12 +17,12 @@ struct TestServer: Sendable {
 
     /// Runs `body` against a server that serves.
     static func with<Result: Sendable>(
-        limit: RateLimit = RateLimit(), authorizer: any Authorizer = SocketAuthorizer(),
+        limit: RateLimit = RateLimit(),
         _ body: @escaping @Sendable (TestServer) async throws -> Result
     ) async throws -> Result {
         let folder = "/tmp/cvy-api-\(getpid())-\(UInt32.random(in: .min ... .max))"
         try makeFolder(folder)
-        let test = try await TestServer(folder: folder, limit: limit, authorizer: authorizer)
+        let test = try await TestServer(folder: folder, limit: limit)
         do {
             let result = try await test.serving { try await body(test) }
             try removeTree(folder)
@@ -33,22 +33,21 @@ struct TestServer: Sendable {
         }
     }
 
-    init(folder: String, limit: RateLimit, authorizer: any Authorizer) async throws {
+    init(folder: String, limit: RateLimit = RateLimit()) async throws {
         let now = Timestamp(milliseconds: 1_700_000_000_000)
         let ids = IdentifierSource(time: { now })
         repositories = try await Repositories.open(MemoryStore(), ids: ids, now: { now })
         node = ids.next()
         endpoint = DaemonEndpoint(socket: "\(folder)/covey.sock")
         settings = ServerSettings(
-            socket: endpoint.socket, node: node,
+            socket: "\(folder)/covey.sock", node: node,
             version: DaemonVersion(version: "1.2.3", commit: "abc", instance: "0badcafe", root: folder),
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), rateLimit: limit, catalogs: ["acme"])
         var logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         logger.logLevel = .critical
         let audit = try AuditLog(directory: "\(folder)/audit", node: "a", anchor: nil, now: { now }, logger: logger)
         server = try APIServer(
-            settings: settings, repositories: repositories, gateway: gateway, ids: ids, authorizer: authorizer,
-            audit: audit, logger: logger)
+            settings: settings, repositories: repositories, gateway: gateway, ids: ids, audit: audit, logger: logger)
     }
 
     func serving<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result {

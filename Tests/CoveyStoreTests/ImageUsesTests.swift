@@ -39,11 +39,13 @@ struct ImageUsesTests {
         #expect(try await images.get(id).status.state == .ready)
         let web = try await machine(fixture, "web", of: base)
         let uses = try await fixture.repositories.imageUses()
-        #expect(uses.users == [id: [ResourceReference("vm", "web")]] && uses.unreadable == 0)
-        let refusal = #expect(throws: CoveyError.self) { try uses.check(id, name: "base") }
+        #expect(
+            uses.users.mapValues { $0.map(\.reference) } == [id: [ResourceReference("vm", "web")]]
+                && uses.unreadable == 0)
+        let refusal = #expect(throws: CoveyError.self) { try uses.check(base) }
         #expect(refusal?.code == .conflict && refusal?.remedy?.contains("covey vm rm web") == true)
         try await fixture.machines.remove(web.metadata.id)
-        try await fixture.repositories.imageUses().check(id, name: "base")
+        try await fixture.repositories.imageUses().check(base)
         _ = try await images.requestRemoval(id, node: fixture.node, requestID: "rm2")
         try await images.remove(id)
         #expect(await code { _ = try await machine(fixture, "late", of: base) } == .notFound)

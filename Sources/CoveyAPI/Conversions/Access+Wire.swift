@@ -7,6 +7,7 @@ extension Covey_V1_TenantAccount {
         self.init()
         (name, createdAt) = (model.metadata.name, Google_Protobuf_Timestamp(model.metadata.createdAt))
         (quota, usage) = (model.spec.quota.values, model.status.usage.values)
+        if let policy = model.spec.reach { reach = Covey_V1_AddressPolicy(policy) }
     }
 }
 
@@ -15,8 +16,21 @@ extension TenantAccount {
     package init(_ message: Covey_V1_TenantAccount) throws(CoveyError) {
         self.init(
             name: message.name, createdAt: try Timestamp(message.createdAt), quota: Amounts(message.quota),
-            usage: Amounts(message.usage))
+            reach: message.hasReach ? try AddressPolicy(message.reach) : nil, usage: Amounts(message.usage))
     }
+}
+
+extension Covey_V1_AddressPolicy {
+    /// The message of a policy.
+    package init(_ model: AddressPolicy) {
+        self.init()
+        allowed = model.allowed.map(\.description)
+    }
+}
+
+extension AddressPolicy {
+    /// The value of a message.
+    package init(_ message: Covey_V1_AddressPolicy) throws(CoveyError) { try self.init(texts: message.allowed) }
 }
 
 extension Covey_V1_AuditEntry {

@@ -108,7 +108,7 @@ extension Covey_V1_Image {
         spec.architecture = model.spec.architecture.wire
         if let kernel = model.spec.kernel { spec.kernel = kernel }
         if let id = model.spec.tagOf { spec.tagOf = id.description }
-        status.state = model.status.state.wire
+        (status.state, status.shared) = (model.status.state.wire, model.status.shared)
         if let digest = model.status.digest { status.digest = digest }
         if let size = model.status.size { status.sizeBytes = size.bytes }
         if let allocated = model.status.allocated { status.allocatedBytes = allocated.bytes }
@@ -128,6 +128,7 @@ extension Image {
         if message.status.hasAllocatedBytes { status.allocated = ByteCount(message.status.allocatedBytes) }
         status.configuration = try ImageConfiguration(message.status.configuration)
         if message.status.hasNode { status.node = try NodeID(wire: message.status.node, "status.node") }
+        status.shared = message.status.shared
         if message.status.hasOrigin { status.origin = ImageOrigin(message.status.origin) }
         if message.status.hasLastError { status.lastError = try CoveyError(message.status.lastError) }
         self.init(

@@ -14,7 +14,7 @@ extension Covey_V1_Kernel {
         if let release = model.status.release { status.release = release }
         if let digest = model.status.digest { status.digest = digest }
         if let payload = model.status.payload { status.payload = payload }
-        status.modules = Int64(model.status.modules)
+        (status.modules, status.shared) = (Int64(model.status.modules), model.status.shared)
         if model.status.drivers != nil || model.status.boots != nil {
             status.abilities = .with { message in
                 message.drivers = (model.status.drivers ?? []).map { driver in
@@ -40,6 +40,7 @@ extension Kernel {
         if message.status.hasDigest { status.digest = message.status.digest }
         if message.status.hasPayload { status.payload = message.status.payload }
         status.modules = try Int(wire: message.status.modules, "status.modules")
+        status.shared = message.status.shared
         if message.status.hasAbilities {
             status.drivers = try message.status.abilities.drivers.converted { item throws(CoveyError) in
                 KernelDriver(

@@ -8,6 +8,7 @@ extension Covey_V1_RegistryPull {
         reference = model.reference
         plainHTTP = model.plainHTTP
         if let access = model.access { self.access = access }
+        if let policy = model.reach { reach = Covey_V1_AddressPolicy(policy) }
     }
 }
 
@@ -16,7 +17,8 @@ extension RegistryPull {
     package init(_ message: Covey_V1_RegistryPull) {
         self.init(
             reference: message.reference, plainHTTP: message.plainHTTP,
-            access: message.hasAccess ? message.access : nil)
+            access: message.hasAccess ? message.access : nil,
+            reach: message.hasReach ? (try? AddressPolicy(message.reach)) ?? AddressPolicy() : nil)
     }
 }
 

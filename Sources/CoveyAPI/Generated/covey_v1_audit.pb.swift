@@ -106,7 +106,7 @@ package nonisolated struct Covey_V1_ListAuditRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// Default: all tenants, and calls that concern the host.
+  /// Default: all tenants, and calls that concern the host; for a tenant's administrator, that tenant.
   package var tenant: String {
     get {_tenant ?? String()}
     set {_tenant = newValue}

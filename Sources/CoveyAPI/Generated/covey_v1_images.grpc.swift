@@ -139,6 +139,19 @@ package enum Covey_V1_Images: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Share" metadata.
+        package enum Share: Sendable {
+            /// Request type for "Share".
+            package typealias Input = Covey_V1_ShareRequest
+            /// Response type for "Share".
+            package typealias Output = Covey_V1_Image
+            /// Descriptor for "Share".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Images"),
+                method: "Share",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Images" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Build.descriptor,
@@ -149,7 +162,8 @@ package enum Covey_V1_Images: Sendable {
             Promote.descriptor,
             PullEntry.descriptor,
             Tag.descriptor,
-            Prune.descriptor
+            Prune.descriptor,
+            Share.descriptor
         ]
     }
 }
@@ -338,6 +352,24 @@ extension Covey_V1_Images {
             request: GRPCCore.StreamingServerRequest<Covey_V1_PruneImagesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PruneImagesResponse>
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use an image, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ShareRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Image` messages.
+        func share(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image>
     }
 
     /// Service protocol for the "covey.v1.Images" service.
@@ -510,6 +542,24 @@ extension Covey_V1_Images {
             request: GRPCCore.ServerRequest<Covey_V1_PruneImagesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_PruneImagesResponse>
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use an image, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Image` message.
+        func share(
+            request: GRPCCore.ServerRequest<Covey_V1_ShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image>
     }
 
     /// Simple service protocol for the "covey.v1.Images" service.
@@ -680,6 +730,24 @@ extension Covey_V1_Images {
             request: Covey_V1_PruneImagesRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_PruneImagesResponse
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use an image, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Image` to respond with.
+        func share(
+            request: Covey_V1_ShareRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Image
     }
 }
 
@@ -786,6 +854,17 @@ extension Covey_V1_Images.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Images.Method.Share.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ShareRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Image>(),
+            handler: { request, context in
+                try await self.share(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -885,6 +964,17 @@ extension Covey_V1_Images.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PruneImagesResponse> {
         let response = try await self.prune(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func share(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image> {
+        let response = try await self.share(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1005,6 +1095,19 @@ extension Covey_V1_Images.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_PruneImagesResponse> {
         return GRPCCore.ServerResponse<Covey_V1_PruneImagesResponse>(
             message: try await self.prune(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func share(
+        request: GRPCCore.ServerRequest<Covey_V1_ShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image> {
+        return GRPCCore.ServerResponse<Covey_V1_Image>(
+            message: try await self.share(
                 request: request.message,
                 context: context
             ),
@@ -1228,6 +1331,29 @@ extension Covey_V1_Images {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_PruneImagesResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PruneImagesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use an image, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ShareRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Image` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func share<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Image>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1553,6 +1679,40 @@ extension Covey_V1_Images {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use an image, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ShareRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Image` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func share<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Image>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Images.Method.Share.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1816,6 +1976,35 @@ extension Covey_V1_Images.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_PruneImagesRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_PruneImagesResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Share" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lets every tenant use an image, or ends that.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func share<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.share(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ShareRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Image>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2118,6 +2307,39 @@ extension Covey_V1_Images.ClientProtocol {
             metadata: metadata
         )
         return try await self.prune(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Share" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lets every tenant use an image, or ends that.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func share<Result>(
+        _ message: Covey_V1_ShareRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ShareRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.share(
             request: request,
             options: options,
             onResponse: handleResponse

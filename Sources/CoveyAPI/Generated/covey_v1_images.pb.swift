@@ -252,11 +252,22 @@ package nonisolated struct Covey_V1_RegistryPull: Sendable {
   /// Clears the value of `access`. Subsequent reads from it will return its default value.
   package mutating func clearAccess() {self._access = nil}
 
+  /// Absent if the pull may connect to any address.
+  package var reach: Covey_V1_AddressPolicy {
+    get {_reach ?? Covey_V1_AddressPolicy()}
+    set {_reach = newValue}
+  }
+  /// Returns true if `reach` has been explicitly set.
+  package var hasReach: Bool {self._reach != nil}
+  /// Clears the value of `reach`. Subsequent reads from it will return its default value.
+  package mutating func clearReach() {self._reach = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _access: String? = nil
+  fileprivate var _reach: Covey_V1_AddressPolicy? = nil
 }
 
 package nonisolated struct Covey_V1_ImageLayer: Sendable {
@@ -564,6 +575,12 @@ package nonisolated struct Covey_V1_ImageStatus: @unchecked Sendable {
   package var hasNode: Bool {_storage._node != nil}
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
   package mutating func clearNode() {_uniqueStorage()._node = nil}
+
+  /// Whether every tenant can use it.
+  package var shared: Bool {
+    get {_storage._shared}
+    set {_uniqueStorage()._shared = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1207,7 +1224,7 @@ nonisolated extension Covey_V1_ImageSource.Debian: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_RegistryPull: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RegistryPull"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reference\0\u{3}plain_http\0\u{1}access\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reference\0\u{3}plain_http\0\u{1}access\0\u{1}reach\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1218,6 +1235,7 @@ nonisolated extension Covey_V1_RegistryPull: SwiftProtobuf.Message, SwiftProtobu
       case 1: try { try decoder.decodeSingularStringField(value: &self.reference) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.plainHTTP) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self._access) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._reach) }()
       default: break
       }
     }
@@ -1237,6 +1255,9 @@ nonisolated extension Covey_V1_RegistryPull: SwiftProtobuf.Message, SwiftProtobu
     try { if let v = self._access {
       try visitor.visitSingularStringField(value: v, fieldNumber: 3)
     } }()
+    try { if let v = self._reach {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1244,6 +1265,7 @@ nonisolated extension Covey_V1_RegistryPull: SwiftProtobuf.Message, SwiftProtobu
     if lhs.reference != rhs.reference {return false}
     if lhs.plainHTTP != rhs.plainHTTP {return false}
     if lhs._access != rhs._access {return false}
+    if lhs._reach != rhs._reach {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1593,7 +1615,7 @@ nonisolated extension Covey_V1_ImageConfiguration: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ImageStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}digest\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{1}configuration\0\u{3}last_error\0\u{2}\u{e}origin\0\u{1}node\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}digest\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{1}configuration\0\u{3}last_error\0\u{2}\u{e}origin\0\u{1}node\0\u{1}shared\0")
 
   fileprivate class _StorageClass {
     var _state: Covey_V1_ArtifactState = .unspecified
@@ -1604,6 +1626,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _lastError: Covey_V1_Error? = nil
     var _origin: Covey_V1_ImageOrigin? = nil
     var _node: String? = nil
+    var _shared: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1622,6 +1645,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
       _lastError = source._lastError
       _origin = source._origin
       _node = source._node
+      _shared = source._shared
     }
   }
 
@@ -1648,6 +1672,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 6: try { try decoder.decodeSingularMessageField(value: &_storage._lastError) }()
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         case 21: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
+        case 22: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
         default: break
         }
       }
@@ -1684,6 +1709,9 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._node {
         try visitor.visitSingularStringField(value: v, fieldNumber: 21)
       } }()
+      if _storage._shared != false {
+        try visitor.visitSingularBoolField(value: _storage._shared, fieldNumber: 22)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1701,6 +1729,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._lastError != rhs_storage._lastError {return false}
         if _storage._origin != rhs_storage._origin {return false}
         if _storage._node != rhs_storage._node {return false}
+        if _storage._shared != rhs_storage._shared {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -87,13 +87,27 @@ package enum Covey_V1_Kernels: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Share" metadata.
+        package enum Share: Sendable {
+            /// Request type for "Share".
+            package typealias Input = Covey_V1_ShareRequest
+            /// Response type for "Share".
+            package typealias Output = Covey_V1_Kernel
+            /// Descriptor for "Share".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Kernels"),
+                method: "Share",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Kernels" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             ImportKernel.descriptor,
             Get.descriptor,
             List.descriptor,
             Delete.descriptor,
-            SetDefault.descriptor
+            SetDefault.descriptor,
+            Share.descriptor
         ]
     }
 }
@@ -209,6 +223,24 @@ extension Covey_V1_Kernels {
             request: GRPCCore.StreamingServerRequest<Covey_V1_SetDefaultKernelRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Kernel>
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use a kernel, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ShareRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Kernel` messages.
+        func share(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Kernel>
     }
 
     /// Service protocol for the "covey.v1.Kernels" service.
@@ -308,6 +340,24 @@ extension Covey_V1_Kernels {
             request: GRPCCore.ServerRequest<Covey_V1_SetDefaultKernelRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Kernel>
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use a kernel, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Kernel` message.
+        func share(
+            request: GRPCCore.ServerRequest<Covey_V1_ShareRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Kernel>
     }
 
     /// Simple service protocol for the "covey.v1.Kernels" service.
@@ -405,6 +455,24 @@ extension Covey_V1_Kernels {
             request: Covey_V1_SetDefaultKernelRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_Kernel
+
+        /// Handle the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use a kernel, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ShareRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Kernel` to respond with.
+        func share(
+            request: Covey_V1_ShareRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Kernel
     }
 }
 
@@ -467,6 +535,17 @@ extension Covey_V1_Kernels.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Kernels.Method.Share.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ShareRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Kernel>(),
+            handler: { request, context in
+                try await self.share(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -522,6 +601,17 @@ extension Covey_V1_Kernels.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Kernel> {
         let response = try await self.setDefault(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func share(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Kernel> {
+        let response = try await self.share(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -590,6 +680,19 @@ extension Covey_V1_Kernels.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_Kernel> {
         return GRPCCore.ServerResponse<Covey_V1_Kernel>(
             message: try await self.setDefault(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func share(
+        request: GRPCCore.ServerRequest<Covey_V1_ShareRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Kernel> {
+        return GRPCCore.ServerResponse<Covey_V1_Kernel>(
+            message: try await self.share(
                 request: request.message,
                 context: context
             ),
@@ -717,6 +820,29 @@ extension Covey_V1_Kernels {
         func setDefault<Result>(
             request: GRPCCore.ClientRequest<Covey_V1_SetDefaultKernelRequest>,
             serializer: some GRPCCore.MessageSerializer<Covey_V1_SetDefaultKernelRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Kernel>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Kernel>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use a kernel, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ShareRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Kernel` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func share<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ShareRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Kernel>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Kernel>) async throws -> Result
@@ -908,6 +1034,40 @@ extension Covey_V1_Kernels {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Share" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lets every tenant use a kernel, or ends that.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ShareRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Kernel` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func share<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Kernel>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Kernel>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Kernels.Method.Share.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1053,6 +1213,35 @@ extension Covey_V1_Kernels.ClientProtocol {
         try await self.setDefault(
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_SetDefaultKernelRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Kernel>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Share" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lets every tenant use a kernel, or ends that.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ShareRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func share<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Kernel>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.share(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ShareRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Kernel>(),
             options: options,
             onResponse: handleResponse
@@ -1223,6 +1412,39 @@ extension Covey_V1_Kernels.ClientProtocol {
             metadata: metadata
         )
         return try await self.setDefault(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Share" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lets every tenant use a kernel, or ends that.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func share<Result>(
+        _ message: Covey_V1_ShareRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Kernel>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ShareRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.share(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -69,43 +69,45 @@ package nonisolated enum Covey_V1_KernelDriverPresence: SwiftProtobuf.Enum, Swif
 
 }
 
-package nonisolated struct Covey_V1_Kernel: @unchecked Sendable {
+package nonisolated struct Covey_V1_Kernel: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var metadata: Covey_V1_Metadata {
-    get {_storage._metadata ?? Covey_V1_Metadata()}
-    set {_uniqueStorage()._metadata = newValue}
+    get {_metadata ?? Covey_V1_Metadata()}
+    set {_metadata = newValue}
   }
   /// Returns true if `metadata` has been explicitly set.
-  package var hasMetadata: Bool {_storage._metadata != nil}
+  package var hasMetadata: Bool {self._metadata != nil}
   /// Clears the value of `metadata`. Subsequent reads from it will return its default value.
-  package mutating func clearMetadata() {_uniqueStorage()._metadata = nil}
+  package mutating func clearMetadata() {self._metadata = nil}
 
   package var spec: Covey_V1_KernelSpec {
-    get {_storage._spec ?? Covey_V1_KernelSpec()}
-    set {_uniqueStorage()._spec = newValue}
+    get {_spec ?? Covey_V1_KernelSpec()}
+    set {_spec = newValue}
   }
   /// Returns true if `spec` has been explicitly set.
-  package var hasSpec: Bool {_storage._spec != nil}
+  package var hasSpec: Bool {self._spec != nil}
   /// Clears the value of `spec`. Subsequent reads from it will return its default value.
-  package mutating func clearSpec() {_uniqueStorage()._spec = nil}
+  package mutating func clearSpec() {self._spec = nil}
 
   package var status: Covey_V1_KernelStatus {
-    get {_storage._status ?? Covey_V1_KernelStatus()}
-    set {_uniqueStorage()._status = newValue}
+    get {_status ?? Covey_V1_KernelStatus()}
+    set {_status = newValue}
   }
   /// Returns true if `status` has been explicitly set.
-  package var hasStatus: Bool {_storage._status != nil}
+  package var hasStatus: Bool {self._status != nil}
   /// Clears the value of `status`. Subsequent reads from it will return its default value.
-  package mutating func clearStatus() {_uniqueStorage()._status = nil}
+  package mutating func clearStatus() {self._status = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _storage = _StorageClass.defaultInstance
+  fileprivate var _metadata: Covey_V1_Metadata? = nil
+  fileprivate var _spec: Covey_V1_KernelSpec? = nil
+  fileprivate var _status: Covey_V1_KernelStatus? = nil
 }
 
 package nonisolated struct Covey_V1_KernelSpec: Sendable {
@@ -124,92 +126,98 @@ package nonisolated struct Covey_V1_KernelSpec: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_KernelStatus: Sendable {
+package nonisolated struct Covey_V1_KernelStatus: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var state: Covey_V1_ArtifactState = .unspecified
+  package var state: Covey_V1_ArtifactState {
+    get {_storage._state}
+    set {_uniqueStorage()._state = newValue}
+  }
 
   package var release: String {
-    get {_release ?? String()}
-    set {_release = newValue}
+    get {_storage._release ?? String()}
+    set {_uniqueStorage()._release = newValue}
   }
   /// Returns true if `release` has been explicitly set.
-  package var hasRelease: Bool {self._release != nil}
+  package var hasRelease: Bool {_storage._release != nil}
   /// Clears the value of `release`. Subsequent reads from it will return its default value.
-  package mutating func clearRelease() {self._release = nil}
+  package mutating func clearRelease() {_uniqueStorage()._release = nil}
 
   package var digest: String {
-    get {_digest ?? String()}
-    set {_digest = newValue}
+    get {_storage._digest ?? String()}
+    set {_uniqueStorage()._digest = newValue}
   }
   /// Returns true if `digest` has been explicitly set.
-  package var hasDigest: Bool {self._digest != nil}
+  package var hasDigest: Bool {_storage._digest != nil}
   /// Clears the value of `digest`. Subsequent reads from it will return its default value.
-  package mutating func clearDigest() {self._digest = nil}
+  package mutating func clearDigest() {_uniqueStorage()._digest = nil}
 
   /// lz4, gzip, xz, zstd or none.
   package var payload: String {
-    get {_payload ?? String()}
-    set {_payload = newValue}
+    get {_storage._payload ?? String()}
+    set {_uniqueStorage()._payload = newValue}
   }
   /// Returns true if `payload` has been explicitly set.
-  package var hasPayload: Bool {self._payload != nil}
+  package var hasPayload: Bool {_storage._payload != nil}
   /// Clears the value of `payload`. Subsequent reads from it will return its default value.
-  package mutating func clearPayload() {self._payload = nil}
+  package mutating func clearPayload() {_uniqueStorage()._payload = nil}
 
-  package var modules: Int64 = 0
+  package var modules: Int64 {
+    get {_storage._modules}
+    set {_uniqueStorage()._modules = newValue}
+  }
 
   package var allocatedBytes: Int64 {
-    get {_allocatedBytes ?? 0}
-    set {_allocatedBytes = newValue}
+    get {_storage._allocatedBytes ?? 0}
+    set {_uniqueStorage()._allocatedBytes = newValue}
   }
   /// Returns true if `allocatedBytes` has been explicitly set.
-  package var hasAllocatedBytes: Bool {self._allocatedBytes != nil}
+  package var hasAllocatedBytes: Bool {_storage._allocatedBytes != nil}
   /// Clears the value of `allocatedBytes`. Subsequent reads from it will return its default value.
-  package mutating func clearAllocatedBytes() {self._allocatedBytes = nil}
+  package mutating func clearAllocatedBytes() {_uniqueStorage()._allocatedBytes = nil}
 
   package var lastError: Covey_V1_Error {
-    get {_lastError ?? Covey_V1_Error()}
-    set {_lastError = newValue}
+    get {_storage._lastError ?? Covey_V1_Error()}
+    set {_uniqueStorage()._lastError = newValue}
   }
   /// Returns true if `lastError` has been explicitly set.
-  package var hasLastError: Bool {self._lastError != nil}
+  package var hasLastError: Bool {_storage._lastError != nil}
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
-  package mutating func clearLastError() {self._lastError = nil}
+  package mutating func clearLastError() {_uniqueStorage()._lastError = nil}
 
   /// Its drivers and supported VMMs. Unset if it was not inspected.
   package var abilities: Covey_V1_KernelAbilities {
-    get {_abilities ?? Covey_V1_KernelAbilities()}
-    set {_abilities = newValue}
+    get {_storage._abilities ?? Covey_V1_KernelAbilities()}
+    set {_uniqueStorage()._abilities = newValue}
   }
   /// Returns true if `abilities` has been explicitly set.
-  package var hasAbilities: Bool {self._abilities != nil}
+  package var hasAbilities: Bool {_storage._abilities != nil}
   /// Clears the value of `abilities`. Subsequent reads from it will return its default value.
-  package mutating func clearAbilities() {self._abilities = nil}
+  package mutating func clearAbilities() {_uniqueStorage()._abilities = nil}
 
   /// The node that created it. Unset in records written by older versions.
   package var node: String {
-    get {_node ?? String()}
-    set {_node = newValue}
+    get {_storage._node ?? String()}
+    set {_uniqueStorage()._node = newValue}
   }
   /// Returns true if `node` has been explicitly set.
-  package var hasNode: Bool {self._node != nil}
+  package var hasNode: Bool {_storage._node != nil}
   /// Clears the value of `node`. Subsequent reads from it will return its default value.
-  package mutating func clearNode() {self._node = nil}
+  package mutating func clearNode() {_uniqueStorage()._node = nil}
+
+  /// Whether every tenant can use it.
+  package var shared: Bool {
+    get {_storage._shared}
+    set {_uniqueStorage()._shared = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _release: String? = nil
-  fileprivate var _digest: String? = nil
-  fileprivate var _payload: String? = nil
-  fileprivate var _allocatedBytes: Int64? = nil
-  fileprivate var _lastError: Covey_V1_Error? = nil
-  fileprivate var _abilities: Covey_V1_KernelAbilities? = nil
-  fileprivate var _node: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_KernelDriver: Sendable {
@@ -476,81 +484,41 @@ nonisolated extension Covey_V1_Kernel: SwiftProtobuf.Message, SwiftProtobuf._Mes
   package static let protoMessageName: String = _protobuf_package + ".Kernel"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}spec\0\u{1}status\0")
 
-  fileprivate class _StorageClass {
-    var _metadata: Covey_V1_Metadata? = nil
-    var _spec: Covey_V1_KernelSpec? = nil
-    var _status: Covey_V1_KernelStatus? = nil
-
-      // This property is used as the initial default value for new instances of the type.
-      // The type itself is protecting the reference to its storage via CoW semantics.
-      // This will force a copy to be made of this reference when the first mutation occurs;
-      // hence, it is safe to mark this as `nonisolated(unsafe)`.
-      static nonisolated(unsafe) let defaultInstance = _StorageClass()
-
-    private init() {}
-
-    init(copying source: _StorageClass) {
-      _metadata = source._metadata
-      _spec = source._spec
-      _status = source._status
-    }
-  }
-
-  fileprivate mutating func _uniqueStorage() -> _StorageClass {
-    if !isKnownUniquelyReferenced(&_storage) {
-      _storage = _StorageClass(copying: _storage)
-    }
-    return _storage
-  }
-
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    _ = _uniqueStorage()
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      while let fieldNumber = try decoder.nextFieldNumber() {
-        // The use of inline closures is to circumvent an issue where the compiler
-        // allocates stack space for every case branch when no optimizations are
-        // enabled. https://github.com/apple/swift-protobuf/issues/1034
-        switch fieldNumber {
-        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._metadata) }()
-        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._spec) }()
-        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._status) }()
-        default: break
-        }
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._metadata) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._spec) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._status) }()
+      default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every if/case branch local when no optimizations
-      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-      // https://github.com/apple/swift-protobuf/issues/1182
-      try { if let v = _storage._metadata {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-      } }()
-      try { if let v = _storage._spec {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-      } }()
-      try { if let v = _storage._status {
-        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-      } }()
-    }
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._metadata {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._spec {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._status {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_Kernel, rhs: Covey_V1_Kernel) -> Bool {
-    if lhs._storage !== rhs._storage {
-      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
-        let _storage = _args.0
-        let rhs_storage = _args.1
-        if _storage._metadata != rhs_storage._metadata {return false}
-        if _storage._spec != rhs_storage._spec {return false}
-        if _storage._status != rhs_storage._status {return false}
-        return true
-      }
-      if !storagesAreEqual {return false}
-    }
+    if lhs._metadata != rhs._metadata {return false}
+    if lhs._spec != rhs._spec {return false}
+    if lhs._status != rhs._status {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -598,73 +566,132 @@ nonisolated extension Covey_V1_KernelSpec: SwiftProtobuf.Message, SwiftProtobuf.
 
 nonisolated extension Covey_V1_KernelStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KernelStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}release\0\u{1}digest\0\u{1}payload\0\u{1}modules\0\u{3}allocated_bytes\0\u{3}last_error\0\u{1}abilities\0\u{1}node\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}release\0\u{1}digest\0\u{1}payload\0\u{1}modules\0\u{3}allocated_bytes\0\u{3}last_error\0\u{1}abilities\0\u{1}node\0\u{1}shared\0")
+
+  fileprivate class _StorageClass {
+    var _state: Covey_V1_ArtifactState = .unspecified
+    var _release: String? = nil
+    var _digest: String? = nil
+    var _payload: String? = nil
+    var _modules: Int64 = 0
+    var _allocatedBytes: Int64? = nil
+    var _lastError: Covey_V1_Error? = nil
+    var _abilities: Covey_V1_KernelAbilities? = nil
+    var _node: String? = nil
+    var _shared: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _release = source._release
+      _digest = source._digest
+      _payload = source._payload
+      _modules = source._modules
+      _allocatedBytes = source._allocatedBytes
+      _lastError = source._lastError
+      _abilities = source._abilities
+      _node = source._node
+      _shared = source._shared
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularEnumField(value: &self.state) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self._release) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self._digest) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self._payload) }()
-      case 5: try { try decoder.decodeSingularInt64Field(value: &self.modules) }()
-      case 6: try { try decoder.decodeSingularInt64Field(value: &self._allocatedBytes) }()
-      case 7: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
-      case 8: try { try decoder.decodeSingularMessageField(value: &self._abilities) }()
-      case 9: try { try decoder.decodeSingularStringField(value: &self._node) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularEnumField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._release) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._digest) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._payload) }()
+        case 5: try { try decoder.decodeSingularInt64Field(value: &_storage._modules) }()
+        case 6: try { try decoder.decodeSingularInt64Field(value: &_storage._allocatedBytes) }()
+        case 7: try { try decoder.decodeSingularMessageField(value: &_storage._lastError) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._abilities) }()
+        case 9: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if self.state != .unspecified {
-      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._state != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._state, fieldNumber: 1)
+      }
+      try { if let v = _storage._release {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._digest {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._payload {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._modules != 0 {
+        try visitor.visitSingularInt64Field(value: _storage._modules, fieldNumber: 5)
+      }
+      try { if let v = _storage._allocatedBytes {
+        try visitor.visitSingularInt64Field(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._lastError {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._abilities {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._node {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+      } }()
+      if _storage._shared != false {
+        try visitor.visitSingularBoolField(value: _storage._shared, fieldNumber: 10)
+      }
     }
-    try { if let v = self._release {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._digest {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
-    } }()
-    try { if let v = self._payload {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
-    } }()
-    if self.modules != 0 {
-      try visitor.visitSingularInt64Field(value: self.modules, fieldNumber: 5)
-    }
-    try { if let v = self._allocatedBytes {
-      try visitor.visitSingularInt64Field(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._lastError {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
-    } }()
-    try { if let v = self._abilities {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    } }()
-    try { if let v = self._node {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_KernelStatus, rhs: Covey_V1_KernelStatus) -> Bool {
-    if lhs.state != rhs.state {return false}
-    if lhs._release != rhs._release {return false}
-    if lhs._digest != rhs._digest {return false}
-    if lhs._payload != rhs._payload {return false}
-    if lhs.modules != rhs.modules {return false}
-    if lhs._allocatedBytes != rhs._allocatedBytes {return false}
-    if lhs._lastError != rhs._lastError {return false}
-    if lhs._abilities != rhs._abilities {return false}
-    if lhs._node != rhs._node {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._release != rhs_storage._release {return false}
+        if _storage._digest != rhs_storage._digest {return false}
+        if _storage._payload != rhs_storage._payload {return false}
+        if _storage._modules != rhs_storage._modules {return false}
+        if _storage._allocatedBytes != rhs_storage._allocatedBytes {return false}
+        if _storage._lastError != rhs_storage._lastError {return false}
+        if _storage._abilities != rhs_storage._abilities {return false}
+        if _storage._node != rhs_storage._node {return false}
+        if _storage._shared != rhs_storage._shared {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -87,13 +87,27 @@ package enum Covey_V1_Tenants: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "SetReach" metadata.
+        package enum SetReach: Sendable {
+            /// Request type for "SetReach".
+            package typealias Input = Covey_V1_SetReachRequest
+            /// Response type for "SetReach".
+            package typealias Output = Covey_V1_TenantAccount
+            /// Descriptor for "SetReach".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Tenants"),
+                method: "SetReach",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Tenants" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Create.descriptor,
             Get.descriptor,
             List.descriptor,
             Delete.descriptor,
-            SetQuota.descriptor
+            SetQuota.descriptor,
+            SetReach.descriptor
         ]
     }
 }
@@ -124,7 +138,7 @@ extension Covey_V1_Tenants {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+        /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateTenantRequest` messages.
@@ -209,6 +223,24 @@ extension Covey_V1_Tenants {
             request: GRPCCore.StreamingServerRequest<Covey_V1_SetQuotaRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_TenantAccount>
+
+        /// Handle the "SetReach" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets which private addresses a tenant may reach.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_SetReachRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_TenantAccount` messages.
+        func setReach(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_SetReachRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_TenantAccount>
     }
 
     /// Service protocol for the "covey.v1.Tenants" service.
@@ -223,7 +255,7 @@ extension Covey_V1_Tenants {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+        /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateTenantRequest` message.
@@ -308,6 +340,24 @@ extension Covey_V1_Tenants {
             request: GRPCCore.ServerRequest<Covey_V1_SetQuotaRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_TenantAccount>
+
+        /// Handle the "SetReach" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets which private addresses a tenant may reach.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetReachRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_TenantAccount` message.
+        func setReach(
+            request: GRPCCore.ServerRequest<Covey_V1_SetReachRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_TenantAccount>
     }
 
     /// Simple service protocol for the "covey.v1.Tenants" service.
@@ -320,7 +370,7 @@ extension Covey_V1_Tenants {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+        /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateTenantRequest` message.
@@ -405,6 +455,24 @@ extension Covey_V1_Tenants {
             request: Covey_V1_SetQuotaRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_TenantAccount
+
+        /// Handle the "SetReach" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets which private addresses a tenant may reach.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_SetReachRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_TenantAccount` to respond with.
+        func setReach(
+            request: Covey_V1_SetReachRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_TenantAccount
     }
 }
 
@@ -467,6 +535,17 @@ extension Covey_V1_Tenants.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Tenants.Method.SetReach.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_SetReachRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_TenantAccount>(),
+            handler: { request, context in
+                try await self.setReach(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -522,6 +601,17 @@ extension Covey_V1_Tenants.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_TenantAccount> {
         let response = try await self.setQuota(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func setReach(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_SetReachRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_TenantAccount> {
+        let response = try await self.setReach(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -596,6 +686,19 @@ extension Covey_V1_Tenants.SimpleServiceProtocol {
             metadata: [:]
         )
     }
+
+    package func setReach(
+        request: GRPCCore.ServerRequest<Covey_V1_SetReachRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_TenantAccount> {
+        return GRPCCore.ServerResponse<Covey_V1_TenantAccount>(
+            message: try await self.setReach(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
 }
 
 // MARK: covey.v1.Tenants (client)
@@ -611,7 +714,7 @@ extension Covey_V1_Tenants {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+        /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateTenantRequest` message.
@@ -721,6 +824,29 @@ extension Covey_V1_Tenants {
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_TenantAccount>) async throws -> Result
         ) async throws -> Result where Result: Sendable
+
+        /// Call the "SetReach" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets which private addresses a tenant may reach.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetReachRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_SetReachRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_TenantAccount` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func setReach<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_SetReachRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_SetReachRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_TenantAccount>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_TenantAccount>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
     }
 
     /// Generated client for the "covey.v1.Tenants" service.
@@ -743,7 +869,7 @@ extension Covey_V1_Tenants {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+        /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateTenantRequest` message.
@@ -908,6 +1034,40 @@ extension Covey_V1_Tenants {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "SetReach" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets which private addresses a tenant may reach.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_SetReachRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_SetReachRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_TenantAccount` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func setReach<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_SetReachRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_SetReachRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_TenantAccount>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_TenantAccount>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Tenants.Method.SetReach.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -918,7 +1078,7 @@ extension Covey_V1_Tenants.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+    /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateTenantRequest` message.
@@ -1058,6 +1218,35 @@ extension Covey_V1_Tenants.ClientProtocol {
             onResponse: handleResponse
         )
     }
+
+    /// Call the "SetReach" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets which private addresses a tenant may reach.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_SetReachRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func setReach<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_SetReachRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_TenantAccount>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.setReach(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_SetReachRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_TenantAccount>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
 }
 
 // Helpers providing sugared APIs for 'ClientProtocol' methods.
@@ -1067,7 +1256,7 @@ extension Covey_V1_Tenants.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Creates a tenant, unless it exists. So does the first resource that is created in it.
+    /// > Creates a restricted tenant, unless it exists. The first resource in an unknown tenant creates an unrestricted one.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1222,6 +1411,39 @@ extension Covey_V1_Tenants.ClientProtocol {
             metadata: metadata
         )
         return try await self.setQuota(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "SetReach" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets which private addresses a tenant may reach.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func setReach<Result>(
+        _ message: Covey_V1_SetReachRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_TenantAccount>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_SetReachRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.setReach(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -84,7 +84,7 @@ struct DoctorLook: Sendable {
     func place(_ daemon: DaemonVersion?) throws -> String? {
         if let root { return root }
         if let daemon { return daemon.root }
-        let socket = try global.endpoint.socket
+        guard let socket = try global.endpoint.socket else { return nil }
         let name = "/covey.sock"
         guard socket != DaemonEndpoint.standard.socket, socket.hasSuffix(name) else { return nil }
         return String(socket.dropLast(name.count))

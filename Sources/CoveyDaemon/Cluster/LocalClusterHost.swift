@@ -18,6 +18,7 @@ final class LocalClusterHost: ClusterHost {
     let identity: NodeIdentity?
     private let node: NodeID
     private let configuredStore: String?
+    private let remote: RemoteAccess
     private let nodes: Nodes
     private let trust: NodeTrust
     private let faults: FaultPoints
@@ -50,7 +51,7 @@ final class LocalClusterHost: ClusterHost {
         trust = repositories.trust
         self.faults = faults
         self.pool = pool
-        configuredStore = settings.store
+        (configuredStore, remote) = (settings.store, settings.remote)
     }
 
     var status: ClusterStatus {
@@ -163,7 +164,7 @@ final class LocalClusterHost: ClusterHost {
             try checkStandalone(address, needsEtcd: configuredStore == nil)
             let (key, hasMember) = (PEM.newKey(), configuredStore == StoreRecord.own)
             // The voter connects to it, to see that the address can be reached.
-            let listener = try listenTCP(SocketEndpoint(address.ip, port: address.port))
+            let listener = try listenTCP(SocketEndpoint(address.ip, port: remote.covers(address) ? 0 : address.port))
             let enrollment = try await enroll(try PEM.publicKey(of: key), hasMember)
             _ = consume listener
             try faults.reach("cluster.enrolled")
@@ -231,7 +232,8 @@ final class LocalClusterHost: ClusterHost {
         guard !needsEtcd || fileExists(EtcdMember.defaultProgram) else {
             throw CoveyError(.notFound, "etcd is not installed", remedy: "apt-get install etcd-server")
         }
-        for port in address.port...address.port + 3 {
+        // The daemon itself may hold the first one.
+        for port in address.port + (remote.covers(address) ? 1 : 0)...address.port + 3 {
             do throws(SystemError) { _ = try listenTCP(SocketEndpoint(address.ip, port: port)) } catch {
                 guard !error.isErrno(EADDRNOTAVAIL) else {
                     throw CoveyError(.invalid, "\(address.ip) is not an address of this host", remedy: "see ip address")

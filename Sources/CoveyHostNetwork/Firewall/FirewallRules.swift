@@ -8,7 +8,23 @@ enum FirewallRules {
     static func routed(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.bridgePrefix)*\""
         return forwarding(ours) + policies(plan) + toHost(ours) + ports() + translation(ours)
-            + (plan.nodes.map { cluster($0, ours) } ?? [])
+            + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
+    }
+
+    /// Keeps the networks of restricted tenants from private addresses. A chain of its own comes before the egress
+    /// policies, which tenants write, and also ends connections that are open.
+    private static func restrictions(_ plan: FirewallPlan, _ ours: String) -> [String] {
+        func rules(_ bridges: [String], _ blocks: [AddressBlock], _ verdict: String) -> [String] {
+            let from = "iifname { \(bridges.map { "\"\($0)\"" }.joined(separator: ", ")) }"
+            return bridges.isEmpty
+                ? [] : blocks.map { "\(from) \($0.address.isVersion6 ? "ip6" : "ip") daddr \($0) \(verdict)" }
+        }
+        let restricted = plan.networks.filter { $0.network.reach != nil }
+        guard !restricted.isEmpty else { return [] }
+        return ["chain restricted {", "type filter hook forward priority -2; policy accept;"]
+            + ["iifname != \(ours) accept", "oifname \(ours) accept", "ct direction reply accept"]
+            + restricted.flatMap { rules([$0.bridge], $0.network.reach?.allowed ?? [], "accept") }
+            + rules(restricted.map(\.bridge), AddressPolicy.privateBlocks, "goto deny") + ["}"]
     }
 
     /// A VM's packets leave with its node's address. If they reached another node, they could pass for tunnel packets.

@@ -234,6 +234,6 @@ extension FirewallScript {
     }
 
     private func hex(_ address: IPv6Address) -> String {
-        address.bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        address.bytes.hexadecimal
     }
 }

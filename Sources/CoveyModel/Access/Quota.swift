@@ -74,6 +74,8 @@ package struct TenantAccount: Hashable, Codable, Sendable {
     package struct Spec: Hashable, Codable, Sendable {
         /// Its limits.
         package var quota: Amounts
+        /// What its VMs may reach; nil is everything.
+        package var reach: AddressPolicy?
     }
 
     /// What it has.
@@ -90,9 +92,9 @@ package struct TenantAccount: Hashable, Codable, Sendable {
     package var status: Status
 
     /// Puts the parts together.
-    package init(name: String, createdAt: Timestamp, quota: Amounts, usage: Amounts) {
+    package init(name: String, createdAt: Timestamp, quota: Amounts, reach: AddressPolicy? = nil, usage: Amounts) {
         (metadata, spec, status) = (
-            Identity(name: name, createdAt: createdAt), Spec(quota: quota), Status(usage: usage)
+            Identity(name: name, createdAt: createdAt), Spec(quota: quota, reach: reach), Status(usage: usage)
         )
     }
 }

@@ -17,6 +17,14 @@ extension KernelSpec {
 }
 
 extension CoveyError {
+    /// A shared image or kernel cannot be removed yet. The error does not say who uses it.
+    package static func usedByOtherTenant(_ kind: String, _ name: String) -> CoveyError {
+        CoveyError(
+            .conflict, "\(kind) \(name) is used by another tenant",
+            remedy: "keep new VMs from using it, and remove it later: covey \(kind) share --off \(name)",
+            resource: ResourceReference(kind, name))
+    }
+
     /// Only another node has an image or a kernel, and nobody else can make the same.
     package static func elsewhere(_ kind: String, _ name: String, node: String) -> CoveyError {
         CoveyError(

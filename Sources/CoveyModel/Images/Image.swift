@@ -176,6 +176,8 @@ package struct ImageStatus: Hashable, Codable, Sendable {
     package var origin: ImageOrigin?
     /// Why it failed.
     package var lastError: CoveyError?
+    /// Whether every tenant can use it. It is filled in when it is read.
+    @FalseWhenAbsent package var shared = false
 
     /// The status of an image that was just asked for.
     package init(state: ArtifactState = .pending, node: NodeID? = nil) {
@@ -248,6 +250,8 @@ package struct KernelStatus: Hashable, Codable, Sendable {
     package var allocated: ByteCount?
     /// Why it failed.
     package var lastError: CoveyError?
+    /// Whether every tenant can use it. It is filled in when it is read.
+    @FalseWhenAbsent package var shared = false
 
     /// The status of a kernel that was just asked for.
     package init(state: ArtifactState = .pending, node: NodeID? = nil) {

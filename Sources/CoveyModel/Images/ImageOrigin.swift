@@ -6,12 +6,15 @@ package struct RegistryPull: Hashable, Codable, Sendable {
     package var plainHTTP: Bool
     /// Under what the node keeps the caller's credentials until the pull ends; nil for none.
     package var access: String?
+    /// The addresses that the pull may connect to; nil is all.
+    package var reach: AddressPolicy?
 
     /// Asks for a reference.
-    package init(reference: String, plainHTTP: Bool = false, access: String? = nil) {
+    package init(reference: String, plainHTTP: Bool = false, access: String? = nil, reach: AddressPolicy? = nil) {
         self.reference = reference
         self.plainHTTP = plainHTTP
         self.access = access
+        self.reach = reach
     }
 }
 

@@ -5,6 +5,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case migration
     case liveMigration = "live-migration"
     case quotas
+    case access
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -112,7 +112,7 @@ package final class NodeAgent: Sendable {
                 case .listed(let listing):
                     unreadable.withLock { $0 = listing.setAside }
                     try await saySetAside()
-                    await networks.listed(listing.items)
+                    try await networks.listed(listing.items)
                     // A machine whose record cannot be read may need what nobody else does.
                     if !hasSwept, listing.setAside.isEmpty {
                         try await services.templates.sweep(keepingFor: listing.items)

@@ -34,7 +34,7 @@ final class NodeServices: Sendable {
         channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock)
         hostKeys = HostKeys(node: node, generate: host.makeHostKey)
         networks = NetworkController(
-            node, records: repositories.networks, nodes: repositories.nodes, machines: machines, host: host.network,
+            node, repositories: repositories, machines: machines, host: host.network,
             names: host.names)
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)

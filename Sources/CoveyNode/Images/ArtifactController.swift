@@ -171,7 +171,7 @@ final class ArtifactController: Sendable {
                 // Nothing new can need it since it was marked.
                 let uses = try await repositories.imageUses()
                 do throws(CoveyError) {
-                    try uses.check(id, name: image.metadata.name)
+                    try uses.check(image)
                     return nil
                 } catch { return error }
             },

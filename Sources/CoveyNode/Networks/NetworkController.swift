@@ -13,12 +13,15 @@ actor NetworkController {
     private let node: NodeContext
     private let records: Networks
     private let nodes: Nodes
+    private let tenants: Tenants
     private let machines: NodeMachines
     private let host: any NetworkHost
     private let names: any NameService
 
     /// Networks that were seen.
     private var networks: [NetworkID: Network] = [:]
+    /// What restricted tenants may reach.
+    private var policies = Tenants.Policies()
     /// Interfaces of machines that have a run.
     private var carried: [MachineID: [HostedInterface]] = [:]
     /// Interfaces of every machine of this node: their names are answered also when they do not run.
@@ -52,12 +55,11 @@ actor NetworkController {
     private static let interval = Duration.seconds(20)
 
     init(
-        _ node: NodeContext, records: Networks, nodes: Nodes, machines: NodeMachines, host: any NetworkHost,
+        _ node: NodeContext, repositories: Repositories, machines: NodeMachines, host: any NetworkHost,
         names: any NameService
     ) {
         self.node = node
-        self.records = records
-        self.nodes = nodes
+        (records, nodes, tenants) = (repositories.networks, repositories.nodes, repositories.tenants)
         self.machines = machines
         self.host = host
         self.names = names
@@ -80,6 +82,8 @@ actor NetworkController {
             }
             if networks[network] == nil { networks[network] = try await records.get(network) }
         }
+        // The watch may not have reported a tenant that is new.
+        policies.update(with: try await tenants.policies(of: machine.metadata.tenant))
         let interfaces = interfaces(of: machine, owner: user)
         carried[id] = interfaces
         if isIsolated { isolatedMachines.insert(id) } else { isolatedMachines.remove(id) }
@@ -172,7 +176,8 @@ actor NetworkController {
     // MARK: What the store says
 
     /// The node's machines as they were listed: from here on it is known what has to stay.
-    func listed(_ machines: [VirtualMachine]) async {
+    func listed(_ machines: [VirtualMachine]) async throws {
+        policies.update(with: try await tenants.policies())
         for machine in machines {
             await note(machine)
             if machine.status.hasRun, carried[machine.metadata.id] == nil {
@@ -232,6 +237,7 @@ actor NetworkController {
         try await withThrowingTaskGroup { group in
             group.addTask { try await self.names.run() }
             group.addTask { try await self.followNetworks() }
+            group.addTask { try await self.followTenants() }
             group.addTask { try await self.lookRegularly() }
             try await group.waitForAll()
         }
@@ -243,6 +249,22 @@ actor NetworkController {
         } reconcile: { _ in
             await self.settleOrSay()
             return nil
+        }
+    }
+
+    private func followTenants() async throws {
+        let clock = StoreClock()
+        while true {
+            do {
+                let listed = try await tenants.policies()
+                policies.update(with: listed)
+                changes += 1
+                await settleOrSay()
+                try await tenants.waitForChange(after: listed, until: clock.elapsed() + .seconds(300), clock: clock)
+            } catch {
+                try Task.checkCancellation()
+                try await node.clock.sleep(.seconds(1))
+            }
         }
     }
 
@@ -281,7 +303,7 @@ actor NetworkController {
     private var state: NetworkState {
         let used = Set(carried.values.joined().map(\.network))
         var state = NetworkState(
-            networks: used.sorted().compactMap { networks[$0].map(HostedNetwork.init) },
+            networks: used.sorted().compactMap { networks[$0] }.map { HostedNetwork($0, policies[$0.metadata.tenant]) },
             interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
                 interfaces.map { interface in
                     var interface = interface
@@ -427,9 +449,10 @@ actor NetworkController {
 }
 
 extension HostedNetwork {
-    init(_ network: Network) {
+    init(_ network: Network, _ reach: AddressPolicy?) {
         self.init(
             id: network.metadata.id, tenant: network.metadata.tenant, name: network.metadata.name, spec: network.spec)
+        self.reach = reach
     }
 }
 

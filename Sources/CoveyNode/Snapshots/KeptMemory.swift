@@ -165,7 +165,7 @@ struct KeptMemory: Sendable {
 
 extension SHA256 {
     /// The digest of what it was given, in hex.
-    var text: String { finalize().map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    var text: String { finalize().hexadecimal }
 }
 
 /// What a start goes on with instead of a boot.

@@ -130,6 +130,16 @@ package final class HTTPSession: Sendable {
         }
     }
 
+    /// Gets a document of at most 1 MiB.
+    package func document(at address: String) async throws -> [UInt8] {
+        guard let url = URL(string: address) else { throw CoveyError(.invalid, "\(address) is not a URL") }
+        let answer = try await send(HTTPRequest(url: url))
+        guard answer.status == 200 else {
+            throw CoveyError(.unavailable, "\(address) returned status \(answer.status)")
+        }
+        return try await collect(answer, limit: 1 << 20, what: "the document")
+    }
+
     /// The whole body of an answer. Errors: ``TransferFailure``, ``ErrorCode/exhausted`` where it is longer.
     func collect(_ answer: HTTPAnswer, limit: Int, what: String) async throws -> [UInt8] {
         var bytes: [UInt8] = []

@@ -11,29 +11,64 @@ package struct Caller: Hashable, Sendable, CustomStringConvertible {
     /// A struct, because Swift 6.3.1 with -O crashes on a task-local function.
     struct Connection: Sendable { let isClosed: @Sendable () -> Bool }
 
-    /// The user id of the peer, as the kernel says; the highest one for a node.
-    package var uid: UInt32
-    /// The node, for a call from another node.
+    /// Such as `uid:1000`, `token:team/ci`, `user:NAME`, or `node:` and an id.
+    package var description: String
+    /// The node that sent the call, for itself or for a caller.
     package var node: NodeID?
+    /// What it may do. Nil is everything: the local socket's users, and nodes.
+    var rights: Rights?
 
-    /// A caller by user id.
-    package init(uid: UInt32) { self.uid = uid }
+    /// A user of the local socket.
+    package init(uid: UInt32) { description = "uid:\(uid)" }
 
-    init(node: NodeID) {
-        uid = .max
-        self.node = node
+    init(node: NodeID) { (description, self.node) = ("node:\(node)", node) }
+
+    init(_ subject: String, rights: Rights) { (description, self.rights) = (subject, rights) }
+
+    /// The tenant of requests that name none.
+    var home: Tenant { rights?.home ?? .standard }
+
+    /// Whether it has a permission in a tenant, or in all of them (nil).
+    func may(_ permission: Permission, in tenant: Tenant?) -> Bool { rights?.allows(permission, in: tenant) ?? true }
+
+    /// Errors: ``ErrorCode/denied``, which is the same whether the tenant exists or not.
+    ///
+    /// - Parameter what: What needs it, if that is only a part of the call.
+    func require(_ permission: Permission, in tenant: Tenant?, for what: String? = nil, remedy: String? = nil)
+        throws(CoveyError)
+    {
+        guard !may(permission, in: tenant) else { return }
+        let scope = tenant.flatMap { permission.isClusterWide ? nil : "in tenant \($0)" } ?? "for the whole cluster"
+        throw CoveyError(
+            .denied, "\(self) lacks the permission \(permission) \(scope)" + (what.map { ", which \($0) needs" } ?? ""),
+            remedy: (remedy.map { "\($0), or " } ?? "") + "ask an administrator; covey auth whoami shows your roles")
     }
 
-    /// `uid:1000`, or `node:` and an id.
-    package var description: String { node.map { "node:\($0)" } ?? "uid:\(uid)" }
+    /// The tenant that a request is about. Without a name that is all (nil), if the caller has the permission for all.
+    func scope(named name: String, for permission: Permission) throws(CoveyError) -> Tenant? {
+        guard name.isEmpty else { return try Tenant(name) }
+        return may(permission, in: nil) ? nil : home
+    }
+}
+
+extension Caller {
+    /// The caller of the call that is being answered. Outside of one, the daemon acts for itself.
+    static var acting: Caller { current ?? Caller(uid: 0) }
+}
+
+extension Tenant {
+    /// A tenant by the name in a request; an empty one is the caller's own.
+    package init(named name: String) throws(CoveyError) {
+        self = name.isEmpty ? Caller.acting.home : try Tenant(name)
+    }
 }
 
 /// Where a call's caller is known from.
 package enum CallerSource: Sendable {
     /// The credentials of the Unix socket's peer.
     case peerCredentials
-    /// The client certificate, which must name a node that passes this check. Metadata counts for nothing.
-    case nodeCertificate(isMember: @Sendable (NodeID) async throws -> Bool)
+    /// A node's certificate, or a user's certificate, token or JWT.
+    case tls(Authenticator)
     /// Always the same one: a transport within this process.
     case fixed(Caller)
 }

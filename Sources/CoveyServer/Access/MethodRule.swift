@@ -1,58 +1,81 @@
 package import CoveyModel
 
-/// What a method needs its caller to be allowed.
-package struct Permission: Hashable, Sendable, CustomStringConvertible {
-    /// What it is done to.
-    package enum Kind: String, Hashable, Sendable, CaseIterable {
-        case vm, image, kernel, volume, network, snapshot, pool, operation, node, event, tenant, audit
+/// Who may call a method.
+package struct MethodRule: Hashable, Sendable {
+    /// Where its permissions are needed.
+    package enum Scope: Hashable, Sendable {
+        /// Nowhere: no credential is needed.
+        case anybody
+        /// Nowhere: every valid credential will do.
+        case authenticated
+        /// In the request's tenant.
+        case tenant
+        /// The same, but a request without a tenant may be about all: ``Caller/scope(named:for:)``.
+        case tenantOrAll
+        /// For all tenants.
+        case cluster
+        /// Only a node may call it.
+        case nodes
     }
 
-    /// What is done.
-    package enum Verb: String, Hashable, Sendable, CaseIterable { case read, create, change, delete, use }
+    /// Each has a rate limit of its own.
+    enum Class: String, Hashable, Sendable { case reads, writes, sessions }
 
-    /// What it is done to.
-    package var kind: Kind
-    /// What is done.
-    package var verb: Verb
+    /// The rule of the call that is being answered.
+    @TaskLocal static var current: MethodRule?
 
-    /// Makes a permission.
-    package init(_ kind: Kind, _ verb: Verb) {
-        self.kind = kind
-        self.verb = verb
+    /// Where its permissions are needed.
+    package let scope: Scope
+    /// Those of all its effects, the main one first. Its service asks for those that depend on the request's fields.
+    package let permissions: [Permission]
+    /// Whether each call is recorded. Denials always are.
+    private(set) var isAudited: Bool
+
+    init(_ scope: Scope, _ permissions: [Permission] = []) {
+        (self.scope, self.permissions) = (scope, permissions)
+        isAudited = permissions.contains { $0.verb != .read }
     }
 
-    /// `vm:read`.
-    package var description: String { "\(kind.rawValue):\(verb.rawValue)" }
-}
+    static func tenant(_ needs: (Permission.Kind, Permission.Verb)...) -> MethodRule {
+        MethodRule(.tenant, needs.map { Permission($0, $1) })
+    }
 
-/// What is known of a method before it is called.
-package enum MethodRule: Hashable, Sendable {
-    /// For everybody who reaches the socket: health and reflection.
-    case open
-    /// Within a tenant.
-    case tenant(Permission)
-    /// For the host as a whole.
-    case host(Permission)
+    static func tenantOrAll(_ kind: Permission.Kind, _ verb: Permission.Verb) -> MethodRule {
+        MethodRule(.tenantOrAll, [Permission(kind, verb)])
+    }
 
-    /// Whether the method does more than read.
-    var isAudited: Bool {
-        switch self {
-        case .open: false
-        case .tenant(let permission), .host(let permission): permission.verb != .read
+    static func cluster(_ needs: (Permission.Kind, Permission.Verb)...) -> MethodRule {
+        MethodRule(.cluster, needs.map { Permission($0, $1) })
+    }
+
+    /// For what yields every right: a node's credentials, or the store's contents.
+    static let clusterAdmin = MethodRule(
+        .cluster,
+        [Permission(.node, .create)]
+            + Permission.Kind.allCases.flatMap { kind in kind.verbs.map { Permission(kind, $0) } }
+    )
+
+    var audited: MethodRule {
+        var rule = self
+        rule.isAudited = true
+        return rule
+    }
+
+    var `class`: Class { permissions.first?.verb == .use ? .sessions : isAudited ? .writes : .reads }
+
+    /// Checks what can be checked before a request has been read.
+    func admit(_ caller: Caller) throws(CoveyError) {
+        if scope == .cluster { for permission in permissions { try caller.require(permission, in: nil) } }
+        guard scope != .nodes || caller.node != nil && caller.rights == nil else {
+            throw CoveyError(.denied, "only the nodes of the cluster may call this method")
         }
     }
-}
 
-/// Decides whether a caller may.
-package protocol Authorizer: Sendable {
-    /// Throws ``ErrorCode/denied`` where the caller may not. `tenant` is nil for permissions of the host.
-    func authorize(_ caller: Caller, _ permission: Permission, tenant: Tenant?) async throws
-}
-
-/// Whoever can open the socket may do everything: its owner and group decide.
-package struct SocketAuthorizer: Authorizer {
-    /// Makes one.
-    package init() {}
-
-    package func authorize(_ caller: Caller, _ permission: Permission, tenant: Tenant?) async throws {}
+    /// Checks a request that names a tenant, or none (empty).
+    func admit(_ caller: Caller, tenant name: String) throws(CoveyError) {
+        for permission in permissions {
+            let own = name.isEmpty ? caller.home : try Tenant(name)
+            try caller.require(permission, in: scope == .tenant ? own : try caller.scope(named: name, for: permission))
+        }
+    }
 }

@@ -1,5 +1,3 @@
-package import CoveyModel
-
 /// How many calls a caller may make.
 package struct RateLimit: Hashable, Sendable {
     /// Calls a second in the long run.
@@ -17,33 +15,28 @@ package struct RateLimit: Hashable, Sendable {
     package init(configured: Int) { self.init(perSecond: Double(configured), burst: Double(configured) * 2) }
 }
 
-/// One bucket of tokens a caller.
+/// A token bucket for each key. Those that are full are dropped, so keys that come and go need no memory.
 package struct TokenBuckets: Sendable {
-    private struct Bucket {
-        var tokens: Double
-        var filled: Duration
-    }
-
-    /// How many.
-    package var limit: RateLimit
-    private var buckets: [Caller: Bucket] = [:]
+    /// When each bucket is full again.
+    private var full: [String: Duration] = [:]
+    private var nextSweep = 1024
 
     /// Full buckets.
-    package init(_ limit: RateLimit) { self.limit = limit }
+    package init() {}
 
-    /// Takes a token at a time since some fixed instant. Errors: ``ErrorCode/exhausted`` where there is none.
-    package mutating func take(_ caller: Caller, at now: Duration) throws(CoveyError) {
-        var bucket = buckets[caller] ?? Bucket(tokens: limit.burst, filled: now)
-        let (seconds, attoseconds) = (now - bucket.filled).components
-        bucket.tokens = min(
-            limit.burst, bucket.tokens + (Double(seconds) + Double(attoseconds) / 1e18) * limit.perSecond)
-        bucket.filled = now
-        defer { buckets[caller] = bucket }
-        guard bucket.tokens >= 1 else {
-            throw CoveyError(
-                .exhausted, "\(caller) exceeded the rate limit of \(Int(limit.perSecond)) calls per second",
-                remedy: "call less often, or raise api.rate-limit in the daemon's configuration", retryable: true)
-        }
-        bucket.tokens -= 1
+    /// How many are kept.
+    package var count: Int { full.count }
+
+    /// How long it takes until a bucket has a token, from a time since some fixed instant; zero if it has one.
+    package func wait(for key: String, _ limit: RateLimit, at now: Duration) -> Duration {
+        max(.zero, (full[key] ?? now) - now - .seconds((limit.burst - 1) / limit.perSecond))
+    }
+
+    /// Takes a token, if need be one that is yet to come.
+    package mutating func take(_ key: String, _ limit: RateLimit, at now: Duration) {
+        full[key] = max(full[key] ?? now, now) + .seconds(1 / limit.perSecond)
+        guard full.count >= nextSweep else { return }
+        full = full.filter { $0.value > now }
+        nextSweep = max(1024, 2 * full.count)
     }
 }

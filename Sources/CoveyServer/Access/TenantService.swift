@@ -11,7 +11,7 @@ struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol {
 
     func create(request: Covey_V1_CreateTenantRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {
         let tenant = try Tenant(request.name)
-        try await tenants.create(tenant)
+        try await tenants.create(tenant, reach: AddressPolicy())
         return .init(try await tenants.get(tenant))
     }
 
@@ -39,6 +39,13 @@ struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol {
         _ = try await tenants.get(tenant, withUsage: false)
         try await tenants.remove(tenant)
         return .init()
+    }
+
+    func setReach(request: Covey_V1_SetReachRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {
+        let tenant = try Tenant(request.name)
+        try ClusterFeature.access.require(on: try await repositories.nodes.list().items)
+        try await tenants.setReach(of: tenant, try AddressPolicy(request.reach))
+        return .init(try await tenants.get(tenant))
     }
 
     func setQuota(request: Covey_V1_SetQuotaRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {

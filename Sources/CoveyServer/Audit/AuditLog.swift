@@ -68,17 +68,25 @@ package final class AuditLog: Sendable {
         var anchored = AuditHead()
         while true {
             let isStopping = (try? await Task.sleep(for: .seconds(2))) == nil
-            let (head, file) = state.withLock { ($0.head, $0.file) }
-            if let file, head != anchored {
-                // In a task of its own, so that it also happens when the daemon stops.
-                let stored = await Task { [pool] in
-                    _ = try await pool.run { try check("fsync", "the audit log") { fsync(file.raw) } }
+            // In a task of its own, so that it also happens when the daemon stops.
+            let stored = await Task { [anchored] in
+                let head = try await pool.run { try self.sync(after: anchored) }
+                if head != anchored {
                     try await withDeadline(.seconds(1), "storing the audit log's head") { try await anchor(head) }
-                }.result
-                if case .success = stored { anchored = head }
-            }
+                }
+                return head
+            }.result
+            if case .success(let head) = stored { anchored = head }
             if isStopping { throw CancellationError() }
         }
+    }
+
+    /// Returns the newest head that is on disk. Blocks.
+    private func sync(after known: AuditHead) throws -> AuditHead {
+        let (head, file) = state.withLock { ($0.head, $0.file) }
+        guard let file, head != known else { return known }
+        try check("fsync", "the audit log") { fsync(file.raw) }
+        return head
     }
 
     func entries(_ filter: AuditFilter) async throws -> [AuditEntry] {

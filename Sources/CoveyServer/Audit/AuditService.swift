@@ -22,7 +22,10 @@ struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
     func list(request: Covey_V1_ListAuditRequest, context call: ServerContext) async throws
         -> Covey_V1_ListAuditResponse
     {
-        let filter = try AuditFilter(request)
+        let scope = try Caller.acting.scope(named: request.tenant, for: Permission(.audit, .read))
+        var filter = try AuditFilter(request)
+        filter.tenant = scope?.description
+        let request = Covey_V1_ListAuditRequest(filter)
         var (entries, response) = (try await log.entries(filter), Covey_V1_ListAuditResponse())
         for (node, answer) in try await askOthers({ try await $0.list(request, options: Self.options) }) {
             switch answer {

@@ -17,19 +17,30 @@ final class AuditedCall: Sendable {
             AuditEntry(time: log.now(), subject: "unknown", source: source, method: name, result: AuditEntry.started))
     }
 
-    func identify(_ caller: Caller) { entry.withLock { $0.subject = "\(caller)" } }
+    func identify(_ caller: Caller) { entry.withLock { $0.subject = Self.bounded("\(caller)") ?? "" } }
 
     /// Notes what the first message is about.
-    func describe(_ message: some Sendable) {
-        func bounded(_ text: String?) -> String? {
-            text.flatMap { $0.isEmpty ? nil : String(decoding: $0.utf8.prefix(256), as: UTF8.self) }
-        }
+    func describe(_ message: some Sendable, by caller: Caller, _ rule: MethodRule) {
         let scope = message as? any CallScope
-        entry.withLock { entry in
-            entry.tenant = scope?.scopeTenant.map { bounded($0) ?? "\(Tenant.standard)" }
-            entry.requestID = bounded(scope?.scopeRequestID)
-            entry.resource = bounded((message as? any NamedMessage)?.name)
+        var tenant = scope?.scopeTenant.map { Self.bounded($0) ?? "\(caller.home)" }
+        if scope?.scopeTenant == "", rule.scope == .tenantOrAll,
+            rule.permissions.allSatisfy({ caller.may($0, in: nil) })
+        {
+            tenant = nil
         }
+        entry.withLock { entry in
+            (entry.tenant, entry.requestID) = (tenant, Self.bounded(scope?.scopeRequestID))
+            entry.resource = Self.bounded((message as? any NamedMessage)?.name)
+        }
+    }
+
+    /// Somebody may give a whole token in place of a name, so only its id is kept.
+    private static func bounded(_ text: String?) -> String? {
+        guard let text, !text.isEmpty else { return nil }
+        let isToken = [APITokenText.prefix, "covey1."].contains { text.hasPrefix($0) }
+        return String(
+            decoding: (isToken ? text.split(separator: ".").prefix(2).joined(separator: ".") : text).utf8.prefix(256),
+            as: UTF8.self)
     }
 
     /// Must precede every effect of the call.

@@ -10,20 +10,25 @@ extension Covey_V1_BuildImageRequest: NamedMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CreateNetworkRequest: NamedMessage {}
 extension Covey_V1_CreatePoolRequest: NamedMessage {}
+extension Covey_V1_CreateRoleRequest: NamedMessage {}
 extension Covey_V1_CreateSnapshotRequest: NamedMessage {}
 extension Covey_V1_CreateTenantRequest: NamedMessage {}
+extension Covey_V1_CreateTokenRequest: NamedMessage {}
 extension Covey_V1_CreateVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: NamedMessage {}
 extension Covey_V1_DeleteImageRequest: NamedMessage {}
 extension Covey_V1_DeleteKernelRequest: NamedMessage {}
 extension Covey_V1_DeleteNetworkRequest: NamedMessage {}
 extension Covey_V1_DeletePoolRequest: NamedMessage {}
+extension Covey_V1_DeleteRoleRequest: NamedMessage {}
 extension Covey_V1_DeleteSnapshotRequest: NamedMessage {}
 extension Covey_V1_DeleteTenantRequest: NamedMessage {}
+extension Covey_V1_DeleteTokenRequest: NamedMessage {}
 extension Covey_V1_DeleteVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_DeleteVolumeRequest: NamedMessage {}
 extension Covey_V1_DetachVolumeRequest: NamedMessage {}
 extension Covey_V1_DrainNodeRequest: NamedMessage {}
+extension Covey_V1_ExportImageRequest: NamedMessage {}
 extension Covey_V1_ExportSnapshotRequest: NamedMessage {}
 extension Covey_V1_ForkVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_KillVirtualMachineRequest: NamedMessage {}
@@ -44,6 +49,8 @@ extension Covey_V1_RestoreSnapshotRequest: NamedMessage {}
 extension Covey_V1_ResumeVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_SetDefaultKernelRequest: NamedMessage {}
 extension Covey_V1_SetQuotaRequest: NamedMessage {}
+extension Covey_V1_SetReachRequest: NamedMessage {}
+extension Covey_V1_ShareRequest: NamedMessage {}
 extension Covey_V1_SignalExecRequest: NamedMessage {}
 extension Covey_V1_SnapshotVolumeRequest: NamedMessage {}
 extension Covey_V1_StartVirtualMachineRequest: NamedMessage {}
@@ -67,5 +74,6 @@ extension Covey_V1_ImportSnapshotRequest: NamedMessage { var name: String { head
 extension Covey_V1_OpenShellRequest: NamedMessage { var name: String { start.name } }
 extension Covey_V1_PurgeLeakRequest: NamedMessage { var name: String { id } }
 extension Covey_V1_RegisterImageRequest: NamedMessage { var name: String { header.name } }
+extension Covey_V1_RoleGrantRequest: NamedMessage { var name: String { "\(role) \(subject)" } }
 extension Covey_V1_ScheduleSnapshotsRequest: NamedMessage { var name: String { machine } }
 extension Covey_V1_UnpackRequest: NamedMessage { var name: String { start.name } }

@@ -1,5 +1,6 @@
 internal import CoveyAPI
-package import CoveyModel
+internal import CoveyModel
+internal import CoveyPKI
 internal import CoveySystem
 package import GRPCCore
 internal import GRPCProtobuf
@@ -11,9 +12,10 @@ package struct CallChain: ServerInterceptor {
     package static let peerKey = "covey-peer-uid"
     /// The same for what the peer may do on this host, as ``HostRights/text``.
     package static let rightsKey = "covey-peer-rights"
+    /// How long a remote caller waits for the news that it is throttled. One that ignores the retry delay is slowed by it.
+    private static let throttlingPause = Duration.milliseconds(250)
 
     private let callers: CallerSource
-    private let authorizer: any Authorizer
     private let rules: [String: MethodRule]
     private let limiter: CallLimiter
     private let shutdown: ShutdownSignal
@@ -24,22 +26,21 @@ package struct CallChain: ServerInterceptor {
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
-        callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limit: RateLimit, elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger
+        callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limit: RateLimit,
+        elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger
     ) {
         self.init(
-            callers: callers, authorizer: authorizer, rules: rules, limiter: CallLimiter(limit, now: elapsed),
-            shutdown: shutdown, logger: logger)
+            callers: callers, rules: rules, limiter: CallLimiter(limit, now: elapsed), shutdown: shutdown,
+            logger: logger)
     }
 
     init(
-        callers: CallerSource, authorizer: any Authorizer, rules: [String: MethodRule] = MethodRules.table,
-        limiter: CallLimiter, shutdown: ShutdownSignal, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
+        callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limiter: CallLimiter,
+        shutdown: ShutdownSignal, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) {
         self.audit = audit
         self.peers = peers
         self.callers = callers
-        self.authorizer = authorizer
         self.rules = rules
         self.limiter = limiter
         self.shutdown = shutdown
@@ -50,26 +51,30 @@ package struct CallChain: ServerInterceptor {
         request: StreamingServerRequest<Input>, context: ServerContext,
         next: @Sendable (StreamingServerRequest<Input>, ServerContext) async throws -> StreamingServerResponse<Output>
     ) async throws -> StreamingServerResponse<Output> {
-        let method = context.descriptor.fullyQualifiedMethod
+        let (method, type) = (context.descriptor.fullyQualifiedMethod, context.descriptor.type)
         let audited = audit.map { AuditedCall($0, method: context.descriptor, source: source(of: context)) }
         do {
-            let caller = try await caller(of: request.metadata, context)
-            audited?.identify(caller)
-            // A forwarded call has been counted by the node that took it.
-            if caller.node == nil { try limiter.take(caller) }
             guard let rule = rules[method] else {
                 throw CoveyError(.denied, "method \(method) has no access rule and is denied")
             }
+            let (caller, confirm) = try await identify(request.metadata, context, rule)
+            audited?.identify(caller)
+            // A forwarded call has been counted by the node that took it.
+            let streamsInput = type != .unary && type != .serverStreaming
+            let ticket =
+                caller.node == nil ? try await limiter.admit(caller, rule.class, streamsInput: streamsInput) : nil
             if shutdown.isRaised { throw CallChain.stopping }
-            let gate = FirstMessage(
-                method: method, rule: rule, caller: caller, authorizer: authorizer, audited: audited)
+            try rule.admit(caller)
+            let gate = MessageGate(
+                method: method, rule: rule, caller: caller, audited: audited, confirm: confirm,
+                streamsInput: streamsInput)
             let messages = ReplayableMessages(
                 RPCAsyncSequence(wrapping: AdmittedMessages(base: request.messages, gate: gate)))
             let admitted = StreamingServerRequest(
                 metadata: request.metadata, messages: RPCAsyncSequence(wrapping: messages))
             var contents: StreamingServerResponse<Output>.Contents
             do {
-                contents = try await Caller.$current.withValue(caller) {
+                contents = try await acting(caller, rule) {
                     try await HostRights.$ofCaller.withValue(rights(of: request.metadata)) {
                         try await next(admitted, context).accepted.get()
                     }
@@ -79,14 +84,16 @@ package struct CallChain: ServerInterceptor {
             }
             let produce = contents.producer
             contents.producer = { writer in
+                defer { ticket?.close() }
                 do {
-                    let trailers = try await untilLeft(context) {
+                    let trailers = try await untilLeft(context, confirm: type == .unary ? nil : confirm) {
                         do {
-                            return try await Caller.$current.withValue(caller) { try await produce(writer) }
+                            return try await acting(caller, rule) { try await produce(writer) }
                         } catch let other as OnOtherNode {
                             // A call is forwarded at most once.
                             guard let peers, caller.node == nil else { throw other.refusal }
-                            try await peers.forward(context.descriptor, to: other.node, messages, responses: writer)
+                            try await peers.forward(
+                                context.descriptor, to: other.node, for: caller, messages, responses: writer)
                             return [:]
                         }
                     }
@@ -98,48 +105,73 @@ package struct CallChain: ServerInterceptor {
                 }
             }
             return StreamingServerResponse(accepted: .success(contents))
+        } catch let throttled as Throttled {
+            if case .tls = callers { try await Task.sleep(for: Self.throttlingPause) }
+            throw throttled.delay.map { RPCError(throttled.error, retryAfter: $0) } ?? failed(method, throttled.error)
         } catch {
             await audited?.end(error)
             throw failed(method, error)
         }
     }
 
-    private func source(of context: ServerContext) -> String {
-        if case .nodeCertificate = callers { context.remotePeer } else { "socket" }
+    private func acting<T>(_ caller: Caller, _ rule: MethodRule, _ body: () async throws -> T) async throws -> T {
+        try await Caller.$current.withValue(caller) { try await MethodRule.$current.withValue(rule, operation: body) }
     }
 
-    private func caller(of metadata: GRPCCore.Metadata, _ context: ServerContext) async throws -> Caller {
+    private func source(of context: ServerContext) -> String {
+        guard case .tls = callers else { return "socket" }
+        // It begins with `ipv4:` or `ipv6:`.
+        return String(context.remotePeer.drop { $0 != ":" }.dropFirst())
+    }
+
+    /// The caller and, for one with a credential, a check that it still holds.
+    private func identify(_ metadata: GRPCCore.Metadata, _ context: ServerContext, _ rule: MethodRule) async throws
+        -> (Caller, MessageGate.Confirmation?)
+    {
         switch callers {
-        case .fixed(let caller): return caller
-        case .nodeCertificate(let isMember):
-            guard let node = NodeTLS.peer(of: context), try await isMember(node) else {
-                throw CoveyError(.unauthenticated, "the client certificate is not that of a node of this cluster")
-            }
-            return Caller(node: node)
+        case .fixed(let caller): return (caller, nil)
         case .peerCredentials:
             let named = metadata[stringValues: CallChain.peerKey].first { _ in true }
             guard let named, let uid = UInt32(named) else {
                 throw CoveyError(.unauthenticated, "cannot identify the calling user")
             }
-            return Caller(uid: uid)
+            return (Caller(uid: uid), nil)
+        case .tls(let authenticator):
+            let certificate = TLSListener.certificate(of: context)
+            if let node = certificate?.node { return (try await authenticator.caller(node: node, metadata), nil) }
+            let address = String(source(of: context).reversed().drop { $0 != ":" }.dropFirst().reversed())
+            if rule.scope == .anybody { return (Caller("address:\(address)", rights: Rights()), nil) }
+            do {
+                let credential = try Credential(metadata, certificate)
+                let caller = try await authenticator.caller(credential, isThorough: !limiter.isLockedOut(address))
+                guard let credential else { return (caller, nil) }
+                return (caller, { try await authenticator.confirm(caller, credential) })
+            } catch let error as CoveyError where error.code == .unauthenticated {
+                try limiter.noteFailure(from: address)
+                throw error
+            }
         }
     }
 
     private func rights(of metadata: GRPCCore.Metadata) -> HostRights? {
         switch callers {
-        case .fixed, .nodeCertificate: nil
+        case .fixed, .tls: nil
         case .peerCredentials:
             metadata[stringValues: CallChain.rightsKey].first { _ in true }.flatMap { HostRights($0) }
         }
     }
 
-    /// Runs a call until it is done, its caller leaves or its deadline passes, or the server stops.
+    /// Runs a call until it is done, its caller leaves or loses its rights, its deadline passes, or the server stops.
     private func untilLeft<Result: Sendable>(
-        _ context: ServerContext, _ body: @escaping @Sendable () async throws -> Result
+        _ context: ServerContext, confirm: MessageGate.Confirmation?,
+        _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
-        try await withThrowingTaskGroup(of: Result?.self) { group in
+        let revocation = ShutdownSignal()
+        return try await withThrowingTaskGroup(of: Result?.self) { group in
             group.addTask {
-                let connection = Caller.Connection { context.cancellation.isCancelled && !shutdown.isRaised }
+                let connection = Caller.Connection {
+                    (context.cancellation.isCancelled || revocation.isRaised) && !shutdown.isRaised
+                }
                 return try await Caller.$connection.withValue(connection, operation: body)
             }
             group.addTask {
@@ -150,6 +182,17 @@ package struct CallChain: ServerInterceptor {
                 await shutdown.wait()
                 if Task.isCancelled { return nil }
                 throw CallChain.stopping
+            }
+            if let confirm {
+                group.addTask {
+                    while true {
+                        try await Task.sleep(for: .seconds(1))
+                        do { try await confirm() } catch let error as CoveyError where error.code != .unavailable {
+                            revocation.raise()
+                            throw error
+                        }
+                    }
+                }
             }
             defer { group.cancelAll() }
             while let result = try await group.next() {
@@ -172,80 +215,4 @@ package struct CallChain: ServerInterceptor {
             metadata: ["method": "\(method)", "code": "\(known.code.rawValue)", "error": "\(known.description)"])
         return RPCError(known.rpcStatus)
     }
-}
-
-/// What the first message of a call is checked for.
-private struct FirstMessage: Sendable {
-    let method: String
-    let rule: MethodRule
-    let caller: Caller
-    let authorizer: any Authorizer
-    let audited: AuditedCall?
-
-    func admit(_ message: some Sendable) async throws {
-        audited?.describe(message)
-        let scope = message as? any CallScope
-        if let id = scope?.scopeRequestID { try checkRequestID(id) }
-        switch rule {
-        case .open: return
-        case .host(let permission): try await authorizer.authorize(caller, permission, tenant: nil)
-        case .tenant(let permission):
-            guard let name = scope?.scopeTenant else {
-                throw CoveyError(.internalError, "the \(method) request does not specify a tenant")
-            }
-            try await authorizer.authorize(caller, permission, tenant: try Tenant(named: name))
-        }
-        // A forwarded call has been recorded by the node that took it.
-        if rule.isAudited, caller.node == nil { await audited?.begin() }
-    }
-
-    private func checkRequestID(_ id: String) throws(CoveyError) {
-        let valid = id.utf8.count <= 128 && id.utf8.allSatisfy { (33...126).contains($0) }
-        guard valid else {
-            throw CoveyError(
-                .invalid, "the request id must be at most 128 printable ASCII characters",
-                remedy: "use a random UUID for each request, and reuse it for retries")
-        }
-    }
-}
-
-extension Tenant {
-    /// A tenant by the name of a request; an empty one is the standard tenant.
-    package init(named name: String) throws(CoveyError) {
-        self = name.isEmpty ? .standard : try Tenant(name)
-    }
-}
-
-/// A call's messages, the first of which is checked before anybody sees it.
-private struct AdmittedMessages<Message: Sendable>: AsyncSequence, Sendable {
-    typealias Element = Message
-
-    let base: RPCAsyncSequence<Message, any Error>
-    let gate: FirstMessage
-
-    struct Iterator: AsyncIteratorProtocol {
-        var base: RPCAsyncSequence<Message, any Error>.AsyncIterator
-        let gate: FirstMessage
-        var first = true
-
-        mutating func next() async throws -> Message? {
-            guard let message = try await base.next() else { return nil }
-            if first {
-                try await gate.admit(message)
-                first = false
-            }
-            return message
-        }
-
-        mutating func next(isolation actor: isolated (any Actor)?) async throws(any Error) -> Message? {
-            guard let message = try await base.next(isolation: actor) else { return nil }
-            if first {
-                try await gate.admit(message)
-                first = false
-            }
-            return message
-        }
-    }
-
-    func makeAsyncIterator() -> Iterator { Iterator(base: base.makeAsyncIterator(), gate: gate) }
 }

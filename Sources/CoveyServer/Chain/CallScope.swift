@@ -2,7 +2,7 @@ package import CoveyAPI
 
 /// What the chain reads from the first message of a call.
 package protocol CallScope {
-    /// The tenant's name; nil where the method belongs to the host, empty is the standard one.
+    /// The tenant's name; nil where the method belongs to the host, empty is the caller's own.
     var scopeTenant: String? { get }
     /// The caller's request id; nil where the method changes nothing.
     var scopeRequestID: String? { get }
@@ -100,6 +100,15 @@ extension Covey_V1_WatchOperationRequest: TenantMessage {}
 extension Covey_V1_CancelOperationRequest: MutationMessage {}
 
 extension Covey_V1_GetTenantRequest: TenantMessage {}
+extension Covey_V1_ShareRequest: TenantMessage {}
+extension Covey_V1_CreateTokenRequest: TenantMessage {}
+extension Covey_V1_ListTokensRequest: TenantMessage {}
+extension Covey_V1_DeleteTokenRequest: TenantMessage {}
+extension Covey_V1_CreateRoleRequest: TenantMessage {}
+extension Covey_V1_ListRolesRequest: TenantMessage {}
+extension Covey_V1_DeleteRoleRequest: TenantMessage {}
+extension Covey_V1_RoleGrantRequest: TenantMessage {}
+extension Covey_V1_ListAuditRequest: TenantMessage {}
 extension Covey_V1_PackRequest: TenantMessage {}
 extension Covey_V1_ListEventsRequest: TenantMessage {}
 extension Covey_V1_WatchEventsRequest: TenantMessage {}

@@ -72,6 +72,11 @@ package struct NodeIdentity: Sendable {
 
     /// The only name in a node's certificate. It is verified, and never resolved.
     package static func dnsName(of node: NodeID) -> String { "\(node).node.covey" }
+
+    /// The node that has such a name.
+    static func node(named name: String) -> NodeID? {
+        NodeID(String(name.prefix { $0 != "." })).flatMap { dnsName(of: $0) == name ? $0 : nil }
+    }
 }
 
 /// What a voter gives a joining node.

@@ -23,7 +23,7 @@ package struct OnOtherNode: Error {
 // Safe: the forwarder reads only after the handler has thrown, and each reads from one task at a time.
 final class ReplayableMessages<Message: Sendable>: AsyncSequence, AsyncIteratorProtocol, @unchecked Sendable {
     private var iterator: RPCAsyncSequence<Message, any Error>.AsyncIterator
-    private var first: Message?
+    fileprivate var first: Message?
     private var hasEnded = false
 
     init(_ messages: RPCAsyncSequence<Message, any Error>) { iterator = messages.makeAsyncIterator() }
@@ -49,12 +49,20 @@ final class ReplayableMessages<Message: Sendable>: AsyncSequence, AsyncIteratorP
 extension PeerPool {
     /// Makes a call again on another node, and relays its responses. Cancelling the task cancels it there.
     func forward<Input, Output: Sendable>(
-        _ method: MethodDescriptor, to node: NodeID, _ messages: ReplayableMessages<Input>, responses: RPCWriter<Output>
+        _ method: MethodDescriptor, to node: NodeID, for caller: Caller, _ messages: ReplayableMessages<Input>,
+        responses: RPCWriter<Output>
     ) async throws {
-        // On the wire every kind of call is a bidirectional stream. No metadata is passed on.
+        let named = (messages.first as? any CallScope)?.scopeTenant ?? ""
+        // Of the caller's own metadata nothing is passed on.
+        var metadata = GRPCCore.Metadata()
+        if let rights = caller.forwarded(in: named.isEmpty ? caller.home : try Tenant(named)) {
+            metadata.addBinary(rights, forKey: Caller.forwardedKey)
+        }
+        // On the wire every kind of call is a bidirectional stream.
         try await call(node) { client in
             try await client.bidirectionalStreaming(
-                request: StreamingClientRequest { try await messages.replay(to: $0) }, descriptor: method,
+                request: StreamingClientRequest(metadata: metadata) { try await messages.replay(to: $0) },
+                descriptor: method,
                 serializer: AnyMessageCoder<Input>(), deserializer: AnyMessageCoder<Output>(),
                 options: Self.streamOptions
             ) { response in

@@ -1,9 +1,9 @@
 internal import CoveyModel
+internal import CoveyPKI
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCertificateReloading
 internal import NIOSSL
-internal import X509
 
 /// The TLS of connections between nodes. Each handshake uses the current certificate, so a renewal drops nothing.
 struct NodeTLS: CertificateReloader {
@@ -26,11 +26,9 @@ struct NodeTLS: CertificateReloader {
         return override
     }
 
-    func server(verifiesClients: Bool) throws -> HTTP2ServerTransport.Posix.TransportSecurity {
-        try .mTLS(certificateReloader: self) { config in
-            config.trustRoots = Self.trusting(identity.ca)
-            config.clientCertificateVerification = verifiesClients ? .noHostnameVerification : .noVerification
-        }
+    /// For hosts that have no certificate yet.
+    func enrollmentServer() throws -> HTTP2ServerTransport.Posix.TransportSecurity {
+        try .tls(certificateReloader: self)
     }
 
     /// The server's certificate must have the connection's authority as its name.
@@ -41,15 +39,11 @@ struct NodeTLS: CertificateReloader {
     static func trusting(_ ca: String) -> TLSConfig.TrustRootsSource {
         .certificates([.bytes(Array(ca.utf8), format: .pem)])
     }
+}
 
-    /// The node that the verified client certificate of a call names; nil if it names none.
-    static func peer(of context: ServerContext) -> NodeID? {
-        let certificate = (context.transportSpecific as? HTTP2ServerTransport.Posix.Context)?.peerCertificate
-        guard case .dnsName(let name)? = (try? certificate?.extensions.subjectAlternativeNames)?.first,
-            let node = NodeID(String(name.prefix { $0 != "." })), name == NodeIdentity.dnsName(of: node)
-        else { return nil }
-        return node
-    }
+extension PeerCertificate {
+    /// The node that it names; nil if it names none.
+    var node: NodeID? { dnsName.flatMap { NodeIdentity.node(named: $0) } }
 }
 
 extension HTTP2ClientTransport.Posix {

@@ -75,7 +75,7 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
     }
 
     private func caller(_ context: ServerContext) async throws -> Node {
-        guard let node = NodeTLS.peer(of: context) else {
+        guard let node = Caller.current?.node else {
             throw CoveyError(.unauthenticated, "the caller is not a node")
         }
         return try await nodes.get(node)

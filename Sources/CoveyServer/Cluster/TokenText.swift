@@ -14,7 +14,7 @@ struct TokenText: CustomStringConvertible {
 
     /// A new token.
     init(ca: String, voters: [NodeAddress]) {
-        func random(_ count: Int) -> String { Self.hex((0..<count).map { _ in .random(in: .min ... .max) }) }
+        func random(_ count: Int) -> String { (0..<count).map { _ in UInt8.random(in: .min ... .max) }.hexadecimal }
         (id, secret, caHash) = (random(4), random(16), Self.hash(of: ca))
         self.voters = voters.map(\.description)
     }
@@ -41,9 +41,5 @@ struct TokenText: CustomStringConvertible {
             .joined(separator: ".")
     }
 
-    static func hash(of ca: String) -> String { hex(Array(SHA256.hash(data: Array(ca.utf8)))) }
-
-    private static func hex(_ bytes: [UInt8]) -> String {
-        bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-    }
+    static func hash(of ca: String) -> String { SHA256.hash(data: Array(ca.utf8)).hexadecimal }
 }

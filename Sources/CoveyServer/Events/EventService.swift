@@ -15,7 +15,7 @@ package struct EventService: Covey_V1_Events.SimpleServiceProtocol {
     ) async throws -> Covey_V1_ListEventsResponse {
         let filter = try EventFilter(request.filter)
         let listing = try await context.repositories.events.list(try Tenant(named: request.tenant))
-        let wanted = listing.items.filter(filter.takes)
+        let wanted = listing.items.filter { filter.takes($0) && isVisible($0) }
         // The text of a time sorts as the time does.
         let page = try Page(wanted, size: request.pageSize, token: request.pageToken) {
             "\($0.lastSeen) \($0.metadata.id)"
@@ -44,10 +44,17 @@ package struct EventService: Covey_V1_Events.SimpleServiceProtocol {
                 continue
             case .setAside: continue
             }
-            for event in events where filter.takes(event) && told[event.metadata.id] != event.count {
+            for event in events where filter.takes(event) && isVisible(event) && told[event.metadata.id] != event.count
+            {
                 told[event.metadata.id] = event.count
                 try await response.write(Covey_V1_Event(event))
             }
         }
+    }
+
+    /// The events of nodes are stored in tenant `default`, but are not that tenant's.
+    private func isVisible(_ event: Event) -> Bool {
+        Permission.Kind.workloads.contains { $0.rawValue == event.target.kind }
+            || Caller.acting.may(Permission(.node, .read), in: nil)
     }
 }

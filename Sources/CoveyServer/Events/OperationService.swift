@@ -70,6 +70,7 @@ package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
         request: Covey_V1_CancelOperationRequest, context call: ServerContext
     ) async throws -> Covey_V1_Operation {
         let operation = try await operation(request.tenant, request.id)
+        try Caller.acting.check(cancelling: operation, in: try Tenant(named: request.tenant))
         return Covey_V1_Operation(try await context.repositories.operations.requestCancel(operation.metadata.id))
     }
 

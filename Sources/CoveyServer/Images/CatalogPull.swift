@@ -42,13 +42,16 @@ struct CatalogPull: Sendable {
     ) async throws -> (image: Image, operation: Operation?) {
         try Names.checkImage(name)
         if let there = try await present(reference, tenant, name) { return there }
+        try Caller.acting.check(reference, in: tenant)
+        try Caller.acting.require(Permission(.image, .create), in: tenant, for: "pulling image \(name)")
         let entry = try await find(reference, [.image, .bundle])
         let kernels = context.repositories.kernels
         var missing: String?
         if let kernel = entry.kernel {
             try Names.checkKernel(kernel)
-            let isThere = try await kernels.list(tenant).items.contains { $0.metadata.name == kernel }
+            let isThere = try await kernels.visible(to: tenant).contains { $0.metadata.name == kernel }
             missing = isThere ? nil : kernel
+            if missing != nil { try Caller.acting.require(Permission(.kernel, .create), in: tenant, for: "its kernel") }
             if missing != nil, entry.kind == .image {
                 let other = try await self.kernel(
                     CatalogReference(catalog: entry.catalog, name: kernel, insecure: reference.insecure))

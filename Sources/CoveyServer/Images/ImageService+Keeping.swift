@@ -29,7 +29,10 @@ extension ImageService {
         let images = try await pruning.unneeded(try Tenant(named: request.tenant), all: request.all)
         let items = request.dryRun ? try await pruning.plan(images) : try await pruning.perform(images)
         var response = Covey_V1_PruneImagesResponse()
-        response.items = items.map { Covey_V1_PrunedItem($0) }
+        // The node's blobs are those of all tenants.
+        let seesNode = Caller.acting.may(Permission(.node, .read), in: nil)
+        let names = Set(images.map(\.metadata.name))
+        response.items = items.filter { seesNode || $0.kind == .image && names.contains($0.name) }.map { .init($0) }
         return response
     }
 }
@@ -103,8 +106,10 @@ struct ImagePruning: Sendable {
             try await stay(ids)
         }
         let gateway = context.gateway
-        try await withDeadline(ImagePruning.limit, "removing unused blobs") {
-            try await gateway.collectBlobs(on: node)
+        if Caller.acting.may(Permission(.image, .delete), in: nil) {
+            try await withDeadline(ImagePruning.limit, "removing unused blobs") {
+                try await gateway.collectBlobs(on: node)
+            }
         }
         let left = Set(try await usage(without: []).items.map(\.name))
         return planned.filter { $0.kind == .image ? !stayed.contains($0.name) : !left.contains($0.name) }

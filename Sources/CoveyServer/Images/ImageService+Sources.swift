@@ -30,9 +30,10 @@ extension ImageService {
             try await gateway.openSpool(on: node, name: file)
         }
         do {
+            var budget = try await UploadBudget(tenant, context)
             while let message = try await reader.next() {
                 switch message.request {
-                case .file(let data): try await gateway.append(on: node, to: token, .image, [UInt8](data))
+                case .file(let data): try await gateway.append(on: node, to: token, .image, try budget.charge(data))
                 case .zeros(let count): try await gateway.appendZeros(on: node, to: token, .image, count)
                 case .header, nil: throw CoveyError(.invalid, "expected a data message in an image stream")
                 }
@@ -59,7 +60,7 @@ extension ImageService {
         let tenant = try Tenant(named: request.tenant)
         guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         try await check(name: request.name, labels: request.labels, tenant, requestID: request.requestID)
-        let machine = try await context.repositories.machines.get(tenant, request.machine)
+        let machine = try await context.machine(request.tenant, request.machine)
         let name = machine.metadata.name
         guard machine.status.phase == .stopped || machine.status.phase == .failed, !machine.spec.deleting else {
             throw CoveyError(

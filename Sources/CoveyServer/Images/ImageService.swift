@@ -20,6 +20,9 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
         switch source {
         case .builtIn: name = request.hasName ? request.name : "busybox"
         case .debian(let suite, let options):
+            try Caller.acting.require(
+                Permission(.hostBuild, .use), in: try Tenant(named: request.tenant), for: "building Debian",
+                remedy: "pull an image")
             try check(suite: suite)
             try options?.check()
             name = request.hasName ? request.name : suite.isEmpty ? "debian" : "debian:\(suite)"
@@ -46,11 +49,17 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
         Covey_V1_Image(try await image(request.tenant, request.name))
     }
 
+    package func share(request: Covey_V1_ShareRequest, context call: ServerContext) async throws -> Covey_V1_Image {
+        let image = try await image(request.tenant, request.name)
+        try image.metadata.checkOwner(request.tenant, "image")
+        return Covey_V1_Image(try await context.repositories.images.share(image, request.shared))
+    }
+
     package func list(
         request: Covey_V1_ListImagesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListImagesResponse {
-        let listing = try await context.repositories.images.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let images = try await context.repositories.images.visible(to: try Tenant(named: request.tenant))
+        let page = try Page(images, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListImagesResponse()
         response.items = page.items.map { Covey_V1_Image($0) }
         response.nextPageToken = page.next
@@ -61,9 +70,10 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
         request: Covey_V1_DeleteImageRequest, context call: ServerContext
     ) async throws -> Covey_V1_ImageMutation {
         let image = try await image(request.tenant, request.name)
+        try image.metadata.checkOwner(request.tenant, "image")
         let id = image.metadata.id
         // The node looks again once the image is marked; most are told here, without its being marked at all.
-        try await context.repositories.imageUses().check(id, name: image.metadata.name)
+        try await context.repositories.imageUses().check(image)
         let removed = try await context.repositories.images.requestRemoval(
             id, node: context.settings.node, requestID: context.requestID(request.requestID))
         return mutation(removed.image, removed.operation)
@@ -71,7 +81,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
 
     func image(_ tenant: String, _ name: String) async throws -> Image {
         guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify an image") }
-        return try await context.repositories.images.get(try Tenant(named: tenant), name)
+        return try await context.repositories.images.visible(to: try Tenant(named: tenant), name)
     }
 
     private func check(suite: String) throws(CoveyError) {
@@ -90,5 +100,16 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
         answer.image = Covey_V1_Image(image)
         if let operation { answer.operation = Covey_V1_Operation(operation) }
         return answer
+    }
+}
+
+extension CoveyModel.Metadata {
+    /// Errors: ``ErrorCode/denied`` if it is only shared with the request's tenant.
+    func checkOwner(_ name: String, _ kind: String) throws(CoveyError) {
+        guard tenant != (try Tenant(named: name).description) else { return }
+        throw CoveyError(
+            .denied, "\(kind) \(self.name) is shared by tenant \(tenant), which alone can change it",
+            remedy: "to use another one, create your own with the same name",
+            resource: ResourceReference(kind, self.name))
     }
 }

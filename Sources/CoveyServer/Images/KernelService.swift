@@ -34,6 +34,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
             return try await spool(header, name: name, file: file, reader)
         case .catalog(let message):
             let reference = CatalogReference(message)
+            try Caller.acting.check(reference, in: try Tenant(named: header.tenant))
             let entry = try await CatalogPull(context).kernel(reference)
             return try await create(
                 header, name: entry.name, source: CatalogPull.source(entry, insecure: reference.insecure))
@@ -49,8 +50,8 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
     package func list(
         request: Covey_V1_ListKernelsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListKernelsResponse {
-        let listing = try await context.repositories.kernels.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let kernels = try await context.repositories.kernels.visible(to: try Tenant(named: request.tenant))
+        let page = try Page(kernels, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListKernelsResponse()
         response.items = page.items.map { Covey_V1_Kernel($0) }
         response.nextPageToken = page.next
@@ -61,10 +62,16 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
         request: Covey_V1_DeleteKernelRequest, context call: ServerContext
     ) async throws -> Covey_V1_KernelMutation {
         let kernel = try await kernel(request.tenant, request.name)
+        try kernel.metadata.checkOwner(request.tenant, "kernel")
         let id = kernel.metadata.id
         let machines = try await context.repositories.machines.list().items.filter { $0.spec.kernelID == id }
         let snapshots = try await context.repositories.snapshots.list().items
             .filter { $0.spec.content.kernelID == id }
+        if (machines.map(\.metadata.tenant) + snapshots.map(\.metadata.tenant)).contains(where: {
+            $0 != kernel.metadata.tenant
+        }) {
+            throw CoveyError.usedByOtherTenant("kernel", kernel.metadata.name)
+        }
         for (kind, names) in [("vm", machines.map(\.metadata.name)), ("snapshot", snapshots.map(\.metadata.name))] {
             guard let user = names.first else { continue }
             throw CoveyError(
@@ -81,7 +88,14 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
         request: Covey_V1_SetDefaultKernelRequest, context call: ServerContext
     ) async throws -> Covey_V1_Kernel {
         let kernel = try await kernel(request.tenant, request.name)
+        try kernel.metadata.checkOwner(request.tenant, "kernel")
         return Covey_V1_Kernel(try await context.repositories.kernels.setDefault(kernel.metadata.id))
+    }
+
+    package func share(request: Covey_V1_ShareRequest, context call: ServerContext) async throws -> Covey_V1_Kernel {
+        let kernel = try await kernel(request.tenant, request.name)
+        try kernel.metadata.checkOwner(request.tenant, "kernel")
+        return Covey_V1_Kernel(try await context.repositories.kernels.share(kernel, request.shared))
     }
 
     /// The release that a file's name says, as Debian names its packages; else the name itself.
@@ -113,10 +127,12 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
             try await gateway.openSpool(on: node, name: file)
         }
         do {
+            var budget = try await UploadBudget(try Tenant(named: header.tenant), context)
             while let message = try await reader.next() {
                 switch message.request {
-                case .file(let data): try await gateway.append(on: node, to: token, .kernel, [UInt8](data))
-                case .modules(let data): try await gateway.append(on: node, to: token, .modules, [UInt8](data))
+                case .file(let data): try await gateway.append(on: node, to: token, .kernel, try budget.charge(data))
+                case .modules(let data):
+                    try await gateway.append(on: node, to: token, .modules, try budget.charge(data))
                 case .header, nil: throw CoveyError(.invalid, "expected a data message in an import stream")
                 }
             }
@@ -156,7 +172,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
 
     private func kernel(_ tenant: String, _ name: String) async throws -> Kernel {
         guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a kernel") }
-        return try await context.repositories.kernels.get(try Tenant(named: tenant), name)
+        return try await context.repositories.kernels.visible(to: try Tenant(named: tenant), name)
     }
 
     private func mutation(_ kernel: Kernel, _ operation: Operation) -> Covey_V1_KernelMutation {

@@ -38,7 +38,9 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
             }
         }
         do {
-            let pull = RegistryPull(reference: reference.canonical, plainHTTP: request.plainHTTP, access: access)
+            let pull = RegistryPull(
+                reference: reference.canonical, plainHTTP: request.plainHTTP, access: access,
+                reach: try await context.reach(in: tenant))
             let made = try await context.repositories.images.create(
                 tenant, name: name, labels: request.labels,
                 spec: ImageSpec(source: .registry(pull: pull), architecture: context.settings.architecture),
@@ -64,7 +66,7 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
         context call: ServerContext
     ) async throws {
         guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify an image") }
-        let image = try await context.repositories.images.get(try Tenant(named: request.tenant), request.name)
+        let image = try await context.repositories.images.visible(to: try Tenant(named: request.tenant), request.name)
         let resource = ResourceReference("image", image.metadata.name)
         guard let origin = image.status.origin else {
             throw CoveyError(
@@ -116,9 +118,7 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
 
     /// Under what a request's credentials are kept: nobody else's request has the same.
     private static func access(_ tenant: Tenant, _ requestID: String) -> String {
-        let digits = Array("0123456789abcdef".utf8)
-        let digest = SHA256.hash(data: Array("\(tenant)/\(requestID)".utf8))
-        return String(decoding: digest.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
+        SHA256.hash(data: Array("\(tenant)/\(requestID)".utf8)).hexadecimal
     }
 
     private func mutation(_ image: Image, _ operation: Operation?) -> Covey_V1_ImageMutation {

@@ -111,19 +111,19 @@ struct MachineResolution: Sendable {
     /// The image that a name means; nil where it is not there.
     private func present(_ name: String, tenant: Tenant) async throws -> Image? {
         let images = context.repositories.images
-        do { return try usable(try await images.get(tenant, name)) } catch let error as CoveyError
+        do { return try usable(try await images.visible(to: tenant, name)) } catch let error as CoveyError
             where error.code == .notFound
         {
             guard name != MachineResolution.builtIn, CatalogPull(context).entry(named: name) == nil else { return nil }
             // `debian:bookworm` is also what `covey image build debian` made.
             if let stem = name.split(separator: ":").first.map({ String($0) }), stem != name,
-                let twin = try await images.list(tenant).items.first(where: { $0.metadata.name == stem }),
+                let twin = try await images.visible(to: tenant).first(where: { $0.metadata.name == stem }),
                 case .debian(let suite, _) = twin.spec.source, name == "\(stem):\(suite)"
             {
                 return try usable(twin)
             }
             guard let written = try? ImageReference(name).familiar, written != name else { return nil }
-            return try await images.list(tenant).items.first { $0.metadata.name == written }.map { try usable($0) }
+            return try await images.visible(to: tenant).first { $0.metadata.name == written }.map { try usable($0) }
         }
     }
 
@@ -137,7 +137,8 @@ struct MachineResolution: Sendable {
 
     /// The kernel that an image is made for; nil where it says nothing or is not there yet.
     private func kernelName(of image: String, tenant: Tenant) async throws -> String? {
-        do { return try await context.repositories.images.get(tenant, image).spec.kernel } catch let error as CoveyError
+        do { return try await context.repositories.images.visible(to: tenant, image).spec.kernel } catch let error
+            as CoveyError
             where error.code == .notFound || error.code == .conflict
         { return nil }
     }
@@ -175,7 +176,7 @@ struct MachineResolution: Sendable {
         let kernels = context.repositories.kernels
         guard let name else { return try await defaultKernel(tenant) }
         do {
-            let kernel = try await kernels.get(tenant, name)
+            let kernel = try await kernels.visible(to: tenant, name)
             guard kernel.status.state.isUsable else {
                 throw CoveyError(
                     .conflict, "kernel \(name) is \(kernel.status.state.rawValue)",
@@ -193,13 +194,16 @@ struct MachineResolution: Sendable {
         }
     }
 
-    /// The default, or where it was removed or failed, or only another node has it, the newest that can be used.
+    /// The tenant's default if it can be used, or else its newest that can, or else a shared one: its owner's default first.
     private func defaultKernel(_ tenant: Tenant) async throws -> Kernel {
         let kernels = context.repositories.kernels
         let standard = try await kernels.getDefault(tenant)
         if let standard, standard.status.state.isUsable, standard.isObtainable(on: host) { return standard }
-        let all = try await kernels.list(tenant).items.filter { $0.isObtainable(on: host) }
-        let newest = all.filter { $0.status.state == .ready }.max { $0.metadata.createdAt < $1.metadata.createdAt }
+        let all = try await kernels.visible(to: tenant).filter { $0.isObtainable(on: host) }
+        func rank(_ kernel: Kernel) -> (Int, Timestamp) {
+            (kernel.metadata.tenant == "\(tenant)" ? 2 : kernel.spec.isDefault ? 1 : 0, kernel.metadata.createdAt)
+        }
+        let newest = all.filter { $0.status.state == .ready }.max { rank($0) < rank($1) }
         guard let newest else {
             if let standard, !standard.isObtainable(on: host) {
                 throw CoveyError.elsewhere(

@@ -9,6 +9,7 @@ extension VirtualMachineService {
     ) async throws -> Covey_V1_VirtualMachineMutation {
         var change = try MachineChange(request)
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
+        try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         let machine = try await machine(request.tenant, request.name)
         try await context.preferNode(of: machine)
         let validation = try await context.validation(on: machine.status.node)

@@ -16,6 +16,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         let tenant = try Tenant(named: request.tenant)
         let requestID = context.requestID(request.requestID)
         let wish = try MachineRequest(request)
+        try Caller.acting.check(wish, in: tenant)
         let routing = try await MachineRouting(context, wish)
         var spec = try await MachineResolution(context, dryRun: request.dryRun)
             .resolve(wish, routing, tenant: tenant, requestID: requestID)
@@ -144,8 +145,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
 
     /// A machine by name or id.
     func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
-        return try await context.repositories.machines.get(try Tenant(named: tenant), name)
+        try await context.machine(tenant, name)
     }
 
     func change(

@@ -15,6 +15,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
         request: Covey_V1_CreateNetworkRequest, context call: ServerContext
     ) async throws -> Covey_V1_Network {
         let wish = try NetworkRequest(request)
+        try Caller.acting.check(wish, in: try Tenant(named: request.tenant))
         try Names.checkLabel(wish.name, kind: "network")
         try context.validation.check(labels: wish.labels)
         let facts = try await context.networks()
@@ -52,6 +53,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
     ) async throws -> Covey_V1_Network {
         let change = try NetworkChange(request)
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
+        try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         let networks = context.repositories.networks
         let network = try await networks.named(request.name, try Tenant(named: request.tenant))
         let updated = try await networks.update(

@@ -25,7 +25,7 @@ package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol {
             throw CoveyError(.invalid, "a read-only client cannot take write access", remedy: "omit read_only or take")
         }
         guard !start.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
-        let machine = try await context.repositories.machines.get(try Tenant(named: start.tenant), start.name)
+        let machine = try await context.machine(start.tenant, start.name)
         let query = ConsoleQuery(
             readOnly: start.readOnly, takes: start.take,
             recent: start.hasRecent ? max(0, start.recent) : ConsoleService.usual, who: ConsoleService.plain(start.who))

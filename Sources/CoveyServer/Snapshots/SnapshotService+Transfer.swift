@@ -36,11 +36,12 @@ extension SnapshotService {
         if header.hasName { try await context.repositories.snapshots.checkFree(tenant, header.name) }
         let (node, gateway) = (context.settings.node, context.gateway)
         let made = try await context.withSpool("the snapshot") { spool in
+            var budget = try await UploadBudget(tenant, context)
             while let message = try await reader.next() {
                 guard case .data(let data) = message.request else {
                     throw CoveyError(.invalid, "expected a data message in a snapshot stream")
                 }
-                try await gateway.append(on: node, to: spool, .snapshot, [UInt8](data))
+                try await gateway.append(on: node, to: spool, .snapshot, try budget.charge(data))
             }
             let manifest = try await gateway.snapshotManifest(on: node, in: spool)
             let snapshot = try await arrival(
@@ -115,7 +116,7 @@ extension SnapshotService {
     /// it says what their programs get.
     private func image(of manifest: SnapshotManifest, _ tenant: Tenant, requestID: String) async throws -> Image {
         let node = context.peers == nil ? context.settings.node : nil
-        let same = try await context.repositories.images.list(tenant).items.first { image in
+        let same = try await context.repositories.images.visible(to: tenant).first { image in
             image.status.state == .ready && image.isObtainable(on: node)
                 && image.status.digest != nil && image.status.digest == manifest.imageDigest
         }
@@ -138,7 +139,7 @@ extension SnapshotService {
 
     private func kernel(of manifest: SnapshotManifest, _ tenant: Tenant) async throws -> Kernel {
         let node = context.peers == nil ? context.settings.node : nil
-        let usable = try await context.repositories.kernels.list(tenant).items.filter {
+        let usable = try await context.repositories.kernels.visible(to: tenant).filter {
             $0.status.state == .ready && $0.isObtainable(on: node)
         }
         let found =

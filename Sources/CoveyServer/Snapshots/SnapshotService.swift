@@ -14,8 +14,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         request: Covey_V1_CreateSnapshotRequest, context call: ServerContext
     ) async throws -> Covey_V1_SnapshotMutation {
         try context.validation.check(labels: request.labels)
-        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
-        let machine = try await context.repositories.machines.get(try Tenant(named: request.tenant), request.machine)
+        let machine = try await context.machine(request.tenant, request.machine)
         let asked = try await context.repositories.snapshots.create(
             of: machine.metadata.id, name: request.hasName ? request.name : nil, labels: request.labels,
             drivers: try await context.forkingDrivers(machine), requestID: context.requestID(request.requestID))
@@ -66,6 +65,11 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     package func restore(
         request: Covey_V1_RestoreSnapshotRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
+        let tenant = try Tenant(named: request.tenant)
+        for verb in request.hasNewName ? [Permission.Verb.create] : [.change, .delete] {
+            // Putting a VM back discards what it has written since.
+            try Caller.acting.require(Permission(.vm, verb), in: tenant, for: "this restore")
+        }
         let snapshot = try await snapshot(request.tenant, request.name)
         let requestID = context.requestID(request.requestID)
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
@@ -74,7 +78,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
             var content = try await context.repositories.content(of: snapshot)
             content.startsCold = request.cold
             made = try await context.repositories.machines.create(
-                try Tenant(named: request.tenant), name: request.newName, spec: content,
+                tenant, name: request.newName, spec: content,
                 node: snapshot.status.node ?? context.settings.node, requestID: requestID)
         } else {
             made = try await context.repositories.snapshots.restore(
@@ -89,9 +93,8 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     package func schedule(
         request: Covey_V1_ScheduleSnapshotsRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachine {
-        guard !request.machine.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
         let schedule = request.hasSchedule ? try SnapshotSchedule(request.schedule) : nil
-        let machine = try await context.repositories.machines.get(try Tenant(named: request.tenant), request.machine)
+        let machine = try await context.machine(request.tenant, request.machine)
         let drivers = try await context.forkingDrivers(machine)
         let asked = schedule.map { "\($0.everyMilliseconds) \($0.keep)" } ?? "none"
         let changed = try await context.repositories.machines.change(

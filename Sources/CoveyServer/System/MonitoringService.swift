@@ -14,7 +14,9 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
     package func version(
         request: Covey_V1_VersionRequest, context call: ServerContext
     ) async throws -> Covey_V1_VersionResponse {
-        Covey_V1_VersionResponse(context.settings.version)
+        var version = context.settings.version
+        if !Caller.acting.may(Permission(.node, .read), in: nil) { version.root = nil }
+        return Covey_V1_VersionResponse(version)
     }
 
     package func nodeFacts(

@@ -91,7 +91,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         request: Covey_V1_AttachVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeAttachmentResponse {
         let volume = try await volume(request.tenant, request.name)
-        let machine = try await machine(request.tenant, request.machine)
+        let machine = try await context.machine(request.tenant, request.machine)
         try context.validation.check(path: request.path, of: volume)
         let mount = VolumeMount(
             volume: volume.metadata.name, path: MachineValidation.plain(request.path), readOnly: request.readOnly)
@@ -103,7 +103,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         request: Covey_V1_DetachVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeAttachmentResponse {
         let volume = try await volume(request.tenant, request.name)
-        let machine = try await machine(request.tenant, request.machine)
+        let machine = try await context.machine(request.tenant, request.machine)
         return answer(
             try await context.repositories.volumes.detach(
                 volume.metadata.id, from: machine.metadata.id, requestID: context.requestID(request.requestID)))
@@ -111,11 +111,6 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
 
     private func volume(_ tenant: String, _ name: String) async throws -> Volume {
         try await context.repositories.volumes.named(name, try Tenant(named: tenant))
-    }
-
-    private func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
-        return try await context.repositories.machines.get(try Tenant(named: tenant), name)
     }
 
     private func mutation(_ volume: Volume, _ operation: Operation) -> Covey_V1_VolumeMutation {

@@ -3,13 +3,17 @@ package import CoveyModel
 /// What needs which image, as it stood at one moment.
 package struct ImageUses: Sendable {
     /// Machines, snapshots, and images and kernels that are still being made of an image, by its id.
-    package var users: [ImageID: [ResourceReference]] = [:]
+    package var users: [ImageID: [(reference: ResourceReference, tenant: String)]] = [:]
     /// How many records cannot be read: they may need any image.
     package var unreadable = 0
 
     /// Errors: ``ErrorCode/conflict`` where something needs the image.
-    package func check(_ id: ImageID, name: String) throws(CoveyError) {
-        guard let all = users[id], let user = all.first else { return }
+    package func check(_ image: Image) throws(CoveyError) {
+        let name = image.metadata.name
+        guard let all = users[image.metadata.id] else { return }
+        guard let user = all.first(where: { $0.tenant == image.metadata.tenant })?.reference else {
+            throw CoveyError.usedByOtherTenant("image", name)
+        }
         let others = all.count > 1 ? " and \(all.count - 1) more" : ""
         let holders = [ResourceKind.machine, .snapshot].map(\.rawValue)
         let remedy =
@@ -30,24 +34,27 @@ extension Repositories {
         let machines = try await machines.list()
         for machine in machines.items {
             guard let id = machine.spec.imageID else { continue }
-            uses.users[id, default: []].append(ResourceReference("vm", machine.metadata.name))
+            uses.users[id, default: []].append(
+                (ResourceReference("vm", machine.metadata.name), machine.metadata.tenant))
         }
         let snapshots = try await snapshots.list()
         for snapshot in snapshots.items {
             guard let id = snapshot.spec.content.imageID else { continue }
-            uses.users[id, default: []].append(ResourceReference("snapshot", snapshot.metadata.name))
+            uses.users[id, default: []].append(
+                (ResourceReference("snapshot", snapshot.metadata.name), snapshot.metadata.tenant))
         }
         let images = try await images.list()
         for image in images.items where image.status.state.isAwaited {
             guard let id = image.spec.neededImage else { continue }
-            uses.users[id, default: []].append(ResourceReference("image", image.metadata.name))
+            uses.users[id, default: []].append((ResourceReference("image", image.metadata.name), image.metadata.tenant))
         }
         let kernels = try await kernels.list()
         for kernel in kernels.items where kernel.status.state.isAwaited {
             guard kernel.spec.source.hasPrefix(KernelSpec.imagePrefix),
                 let id = ImageID(String(kernel.spec.source.dropFirst(KernelSpec.imagePrefix.count)))
             else { continue }
-            uses.users[id, default: []].append(ResourceReference("kernel", kernel.metadata.name))
+            uses.users[id, default: []].append(
+                (ResourceReference("kernel", kernel.metadata.name), kernel.metadata.tenant))
         }
         uses.unreadable =
             machines.setAside.count + snapshots.setAside.count + images.setAside.count + kernels.setAside.count

@@ -3,7 +3,7 @@ package import CoveyModel
 /// Images. As ``Machines``, without nodes.
 package struct Images: Sendable {
     let core: RepositoryCore
-    private var table: ResourceTable<Image> { ResourceTable(core: core) }
+    var table: ResourceTable<Image> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 

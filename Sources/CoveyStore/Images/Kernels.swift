@@ -3,7 +3,7 @@ package import CoveyModel
 /// Kernels. As ``Images``, with one default a tenant.
 package struct Kernels: Sendable {
     private let core: RepositoryCore
-    private var table: ResourceTable<Kernel> { ResourceTable(core: core) }
+    var table: ResourceTable<Kernel> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 

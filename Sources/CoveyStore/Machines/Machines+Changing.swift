@@ -135,7 +135,8 @@ extension Machines {
                 old.networks, to: &loaded.record.spec.networks, of: loaded.record.metadata(.zero), &draft)
         }
         if let node = loaded.record.node {
-            try await PortClaims(core).change(old.ports, to: spec.ports, of: loaded.record.id, on: node, &draft)
+            try await PortClaims(core).change(
+                old.ports, to: spec.ports, of: loaded.record.id, in: loaded.record.tenant, on: node, &draft)
         }
         var status = loaded.status
         status.show(loaded.record.spec)

@@ -21,7 +21,8 @@ extension Machines {
         guard let node else { return machine }
         let used = try await core.store.list(KeySpace.uids(node)).entries.count
         guard used < Machines.slotsPerNode else { throw Machines.full(node) }
-        try await PortClaims(core).change([], to: spec.ports, of: machine.metadata.id, on: node, &draft)
+        try await PortClaims(core).change(
+            [], to: spec.ports, of: machine.metadata.id, in: machine.metadata.tenant, on: node, &draft)
         return machine
     }
 

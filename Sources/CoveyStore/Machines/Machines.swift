@@ -92,7 +92,8 @@ package struct Machines: Sendable {
     ) async throws {
         let metadata = machine.metadata
         try await SpreadCheck(core: core).admit(machine, to: node, &draft)
-        try await PortClaims(core).change([], to: machine.spec.ports, of: metadata.id, on: node, &draft)
+        try await PortClaims(core).change(
+            [], to: machine.spec.ports, of: metadata.id, in: metadata.tenant, on: node, &draft)
         try await Reservations(core: core).add(
             Reservation(machine, isRunning: machine.spec.wanted != .stopped), on: node, ledger: ledger, &draft)
         let binding = BindingRecord(tenant: metadata.tenant, generation: metadata.generation)
@@ -110,7 +111,8 @@ package struct Machines: Sendable {
     /// Adds the release of all that ``bind(_:to:isRetry:_:)`` took.
     func unbind(_ loaded: Loaded<VirtualMachine>, from node: NodeID, _ draft: inout Draft) async throws {
         let id = loaded.record.id
-        try await PortClaims(core).change(loaded.record.spec.ports, to: [], of: id, on: node, &draft)
+        try await PortClaims(core).change(
+            loaded.record.spec.ports, to: [], of: id, in: loaded.record.tenant, on: node, &draft)
         draft.delete(KeySpace.reservation(node, id))
         draft.delete(KeySpace.endpoint(id))
         draft.delete(KeySpace.binding(node, id))

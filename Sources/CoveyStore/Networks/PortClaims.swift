@@ -10,13 +10,14 @@ struct PortClaims: Sendable {
     /// Errors: ``ErrorCode/invalid`` for more than a transaction holds, or two that overlap; ``ErrorCode/conflict``
     /// where a machine has one already.
     func change(
-        _ old: [PublishedPort], to new: [PublishedPort], of machine: MachineID, on node: NodeID, _ draft: inout Draft
+        _ old: [PublishedPort], to new: [PublishedPort], of machine: MachineID, in tenant: String, on node: NodeID,
+        _ draft: inout Draft
     ) async throws {
         try PublishedPort.check(new)
         let (before, after) = (Set(old.map { KeySpace.port(node, $0) }), Set(new.map { KeySpace.port(node, $0) }))
         for key in before.subtracting(after).sorted() { draft.delete(key) }
         for port in new where !before.contains(KeySpace.port(node, port)) {
-            try await refuseTaken(port, node)
+            try await refuseTaken(port, node, for: tenant)
             let key = KeySpace.port(node, port)
             draft.compares.append(
                 port.isOnEveryAddress
@@ -44,16 +45,19 @@ struct PortClaims: Sendable {
         port.isOnEveryAddress || claim == KeySpace.portOnEveryAddress(node, port) || claim == KeySpace.port(node, port)
     }
 
-    private func refuseTaken(_ port: PublishedPort, _ node: NodeID) async throws {
+    private func refuseTaken(_ port: PublishedPort, _ node: NodeID, for tenant: String) async throws {
         for entry in try await core.store.list(KeySpace.ports(node, port)).entries {
             guard excludes(entry.key, port, node) else { continue }
             let holder = MachineID(String(decoding: entry.value, as: UTF8.self))
-            let name = if let holder { try await Addresses(core).name(of: holder) } else { "unknown" }
+            var own: ResourceReference?
+            if let holder, try await ResourceTable<VirtualMachine>(core: core).owner(holder) == tenant {
+                own = ResourceReference("vm", try await Addresses(core).name(of: holder))
+            }
             let place = entry.key.text.split(separator: "/").last.map { $0 == "any" ? "every address" : String($0) }
             throw CoveyError(
                 .conflict,
-                "port \(port.hostPort)/\(port.transport.rawValue) on \(place ?? "this host") is published by vm \(name)",
-                remedy: "choose another host port", resource: ResourceReference("vm", name))
+                "port \(port.hostPort)/\(port.transport.rawValue) on \(place ?? "this host") is published by "
+                    + (own?.description ?? "another tenant"), remedy: "choose another host port", resource: own)
         }
     }
 }

@@ -40,6 +40,23 @@ enum KeySpace {
     static func tenant(_ name: String) -> StoreKey { "tenant/\(escaped(name))" }
     /// What a tenant with a quota uses. It is missing until the first change after the quota was set.
     static func usage(_ tenant: String) -> StoreKey { "usage/\(escaped(tenant))" }
+    /// Roles, tokens, grants and the API's CA.
+    static let access: StoreKey = "access/"
+    /// Rewritten whenever one of those changes.
+    static let accessVersion: StoreKey = "access/version"
+    static let accessCA: StoreKey = "access/ca"
+    /// Those of one tenant, or of all (nil).
+    static func access(_ tenant: String?) -> StoreKey { "access/of/\(escaped(tenant ?? "-"))/" }
+    static func role(_ role: AccessMetadata) -> StoreKey { "\(access(role.tenant))role/\(escaped(role.name))" }
+    static func token(_ token: AccessMetadata) -> StoreKey { "\(access(token.tenant))token/\(escaped(token.name))" }
+    static func grant(_ grant: RoleGrant) -> StoreKey {
+        "\(access(grant.tenant))grant/\(escaped(grant.role))/\(escaped(grant.subject))"
+    }
+
+    /// The images or kernels that every tenant can use.
+    static func shared(_ kind: ResourceKind) -> StoreKey { "shared/\(kind.rawValue)/" }
+    static func shared<R: StoredResource>(_ id: Identifier<R>) -> StoreKey { "\(shared(R.kind))\(id)" }
+
     static let nodes: StoreKey = "nodes/"
 
     static func node(_ node: NodeID) -> StoreKey { "nodes/\(node)" }

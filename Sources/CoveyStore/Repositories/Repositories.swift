@@ -24,6 +24,8 @@ package struct Repositories: Sendable {
     package let events: Events
     /// Tenants and their quotas.
     package let tenants: Tenants
+    /// Roles, tokens and grants.
+    package let access: Access
     /// Nodes.
     package let nodes: Nodes
     /// Runs of machines: intents and tombstones.
@@ -43,6 +45,9 @@ package struct Repositories: Sendable {
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
+
+    /// The wall clock that stamps the records.
+    package var now: @Sendable () -> Timestamp { machines.core.now }
 
     private init(_ core: RepositoryCore, over store: any Store) {
         machines = Machines(core)
@@ -64,6 +69,7 @@ package struct Repositories: Sendable {
         takeovers = Takeovers(core: core)
         placements = Placements(core: core)
         tenants = Tenants(core: core)
+        access = Access(core: core)
         self.store = store
     }
 

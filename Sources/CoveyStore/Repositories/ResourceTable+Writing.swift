@@ -263,6 +263,7 @@ extension ResourceTable {
             draft.delete(loaded.statusEntry.key)
             draft.delete(KeySpace.owner(id))
             if !nameless { draft.delete(KeySpace.name(Resource.kind, tenant, loaded.record.name)) }
+            if Resource.self is any Shareable.Type { draft.delete(KeySpace.shared(id)) }
             try await also(loaded, &draft)
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }

@@ -112,7 +112,7 @@ final class Accounting: Sendable {
     private func record(of tenant: String) async throws -> Known {
         if let cached = known.withLock({ $0[tenant] }) { return cached }
         guard let entry = try await store.get(KeySpace.tenant(tenant)) else { return Known() }
-        let record = Known(revision: entry.modRevision, quota: try TenantRecord.format.decode(entry.value).quota)
+        let record = Known(revision: entry.modRevision, quota: TenantRecord.read(entry).quota)
         known.withLock { $0[tenant] = record }
         return record
     }

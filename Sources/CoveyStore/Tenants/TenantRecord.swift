@@ -4,6 +4,17 @@ internal import CoveyModel
 struct TenantRecord: Codable, Hashable, Sendable {
     var createdAt: Timestamp
     var quota: Amounts = [:]
+    /// Nil until an administrator has decided; its VMs reach everything then.
+    var reach: AddressPolicy?
+
+    /// An unreadable record lets nothing grow and restricts the tenant, but does not keep anything from being deleted.
+    static func read(_ entry: StoreEntry) -> TenantRecord {
+        (try? format.decode(entry.value))
+            ?? TenantRecord(
+                createdAt: Timestamp(milliseconds: 0),
+                quota: Amounts(QuotaItem.allCases.filter(\.isCounted).reduce(into: [:]) { $0[$1.rawValue] = 0 }),
+                reach: AddressPolicy())
+    }
 
     static let format = RecordFormat<TenantRecord>("tenant")
     static let usageFormat = RecordFormat<Amounts>("tenant.usage")

@@ -6,10 +6,11 @@ package struct Tenants: Sendable {
 
     let core: RepositoryCore
 
-    /// Idempotent.
-    package func create(_ tenant: Tenant) async throws {
+    /// Changes nothing of a tenant that exists.
+    package func create(_ tenant: Tenant, reach: AddressPolicy? = nil) async throws {
         var draft = Draft()
-        draft.create(KeySpace.tenant("\(tenant)"), try TenantRecord.format.encode(TenantRecord(createdAt: core.now())))
+        let record = TenantRecord(createdAt: core.now(), reach: tenant == .standard ? nil : reach)
+        draft.create(KeySpace.tenant("\(tenant)"), try TenantRecord.format.encode(record))
         _ = try await core.settle("creating tenant \(tenant)") { try await core.store.transact(draft.transaction) }
     }
 
@@ -34,7 +35,8 @@ package struct Tenants: Sendable {
         let record = try decode(entries[0], tenant)
         var usage = entries[1].flatMap { try? TenantRecord.usageFormat.decode($0.value) }
         if usage == nil, withUsage { usage = try await recount(tenant) }
-        return TenantAccount(name: name, createdAt: record.createdAt, quota: record.quota, usage: usage ?? [:])
+        return TenantAccount(
+            name: name, createdAt: record.createdAt, quota: record.quota, reach: record.reach, usage: usage ?? [:])
     }
 
     /// The names of all, sorted.
@@ -48,23 +50,46 @@ package struct Tenants: Sendable {
 
     /// A tenant's limits; none if it does not exist.
     package func quota(of tenant: String) async throws -> Amounts {
-        try await core.store.get(KeySpace.tenant(tenant)).map { try TenantRecord.format.decode($0.value).quota } ?? [:]
+        try await core.store.get(KeySpace.tenant(tenant)).map { TenantRecord.read($0).quota } ?? [:]
     }
 
     /// Changes a tenant's limits. One below its usage only keeps that from growing. Errors: ``ErrorCode/notFound``.
     package func setQuota(of tenant: Tenant, change: (inout Amounts) -> Void) async throws {
-        let key = KeySpace.tenant("\(tenant)")
-        try await core.settle("changing the quota of tenant \(tenant)") { () async throws -> Void? in
-            let entry = try await core.store.get(key)
-            var (record, draft) = (try decode(entry, tenant), Draft())
+        try await update(tenant) { record, draft in
             change(&record.quota)
-            draft.compares.append(.modRevision(key, entry?.modRevision ?? .zero))
-            draft.put(
-                key,
-                try entry.map { try TenantRecord.format.encode(record, over: $0.value) }
-                    ?? TenantRecord.format.encode(record))
             // Nothing is counted without a quota, so the next change recounts.
             draft.delete(KeySpace.usage("\(tenant)"))
+        }
+    }
+
+    /// Sets what a tenant's VMs may reach. Errors: ``ErrorCode/notFound``.
+    package func setReach(of tenant: Tenant, _ reach: AddressPolicy) async throws {
+        try await update(tenant) { record, _ in record.reach = reach }
+    }
+
+    /// Restricts a tenant for which nobody has decided that yet. Returns whether it did.
+    ///
+    /// - Throws: ``ErrorCode/conflict`` if it has VMs, which may depend on private addresses.
+    package func restrictIfUndecided(_ tenant: Tenant) async throws -> Bool {
+        guard try await get(tenant, withUsage: false).spec.reach == nil else { return false }
+        guard try await core.store.list(KeySpace.names(.machine, "\(tenant)")).entries.isEmpty else {
+            throw CoveyError(
+                .conflict, "the VMs of tenant \(tenant) can reach private addresses, and so could this credential",
+                remedy: "restrict them with covey tenant set \(tenant) --allow none, or accept it with --allow all",
+                resource: ResourceReference("tenant", "\(tenant)"), retryable: false)
+        }
+        try await update(tenant) { record, _ in record.reach = record.reach ?? AddressPolicy() }
+        return true
+    }
+
+    private func update(_ tenant: Tenant, _ change: (inout TenantRecord, inout Draft) -> Void) async throws {
+        let (key, format) = (KeySpace.tenant("\(tenant)"), TenantRecord.format)
+        try await core.settle("changing tenant \(tenant)") { () async throws -> Void? in
+            let entry = try await core.store.get(key)
+            var (record, draft) = (try decode(entry, tenant), Draft())
+            change(&record, &draft)
+            draft.compares.append(.modRevision(key, entry?.modRevision ?? .zero))
+            draft.put(key, try entry.flatMap { try? format.encode(record, over: $0.value) } ?? format.encode(record))
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
     }
@@ -73,14 +98,19 @@ package struct Tenants: Sendable {
     package func remove(_ tenant: Tenant) async throws {
         let reference = ResourceReference("tenant", "\(tenant)")
         guard tenant != .standard else {
-            throw CoveyError(.conflict, "tenant \(tenant) cannot be removed", resource: reference, retryable: false)
+            throw CoveyError(
+                .conflict, "tenant \(tenant) cannot be removed", remedy: "delete its resources instead",
+                resource: reference, retryable: false)
         }
-        let prefixes = Self.kinds.map { KeySpace.names($0, "\(tenant)") }
+        let prefixes = Self.kinds.map { KeySpace.names($0, "\(tenant)") } + [KeySpace.access("\(tenant)")]
         try await core.settle("removing tenant \(tenant)") { () async throws -> Void? in
             var held: [String] = []
             for (kind, prefix) in zip(Self.kinds, prefixes) {
                 let count = try await core.store.list(prefix).entries.count
                 if count > 0 { held.append("\(count) \(kind.rawValue)\(count == 1 ? "" : "s")") }
+            }
+            if try await !core.store.list(KeySpace.access("\(tenant)")).entries.isEmpty {
+                held.append("tokens, roles or grants")
             }
             guard held.isEmpty else {
                 throw CoveyError(
@@ -102,7 +132,7 @@ package struct Tenants: Sendable {
     }
 
     private func decode(_ entry: StoreEntry?, _ tenant: Tenant) throws -> TenantRecord {
-        if let entry { return try TenantRecord.format.decode(entry.value) }
+        if let entry { return TenantRecord.read(entry) }
         guard tenant == .standard else {
             throw CoveyError.notFound(
                 "tenant", "\(tenant)", remedy: "see covey tenant ls, or create it with covey tenant create")

@@ -38,6 +38,8 @@ struct FormatTests {
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
         ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
+        ["context", "ls"], ["auth", "whoami"], ["auth", "can-i", "vm:create"], ["auth", "ca"], ["role", "ls"],
+        ["token", "ls"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
@@ -49,7 +51,12 @@ struct FormatTests {
         ["vm", "clone", "n-F", "c-F"], ["vm", "protect", "n-F"], ["vm", "protect", "--off", "n-F"],
         ["vm", "stop", "n-F"], ["vm", "rm", "n-F", "c-F"], ["volume", "rm", "v-F", "w-F"],
         ["image", "tag", "busybox", "b-F"], ["image", "rm", "b-F"], ["tenant", "create", "t-F"],
-        ["quota", "set", "t-F", "--vms", "1"], ["tenant", "inspect", "t-F"], ["tenant", "rm", "t-F"],
+        ["quota", "set", "t-F", "--vms", "1"], ["tenant", "inspect", "t-F"],
+        ["tenant", "set", "t-F", "--allow", "10.0.0.1"],
+        ["role", "create", "r-F", "--allow", "vm:read"], ["role", "grant", "r-F", "user:u"],
+        ["role", "inspect", "r-F"],
+        ["role", "revoke", "r-F", "user:u"], ["token", "create", "k-F", "--role", "r-F"], ["token", "rm", "k-F"],
+        ["role", "rm", "r-F"], ["image", "share", "--off", "busybox"], ["tenant", "rm", "t-F"],
     ]
 
     /// What other suites walk: a stream, a terminal, a program's own output, another daemon, or minutes of work.
@@ -68,7 +75,7 @@ struct FormatTests {
         "vm migrate", "node drain", "cluster hold", "cluster rotate-ca", "cluster init", "cluster join",
         "cluster leave", "cluster status", "cluster backup", "cluster restore",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
-        "node rm",
+        "node rm", "login", "context use", "context rm", "kernel share",
     ]
 
     @Test("every verb is walked, here or elsewhere")
@@ -109,7 +116,7 @@ struct FormatTests {
     private static func verb(_ arguments: [String]) -> String {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
-            "config", "tenant", "quota", "audit",
+            "config", "tenant", "quota", "audit", "context", "auth", "token", "role",
         ]
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }
         return arguments.prefix(2) == ["exec", "ls"] ? "exec ls" : arguments[0]

@@ -8,7 +8,8 @@ struct TenantCommand: AsyncParsableCommand {
         commandName: "tenant", abstract: "Manage tenants, which separate resources and have quotas.",
         discussion: "Example: covey tenant create ci",
         subcommands: [
-            TenantCreateCommand.self, TenantListCommand.self, TenantInspectCommand.self, TenantRemoveCommand.self,
+            TenantCreateCommand.self, TenantListCommand.self, TenantInspectCommand.self, TenantSetCommand.self,
+            TenantRemoveCommand.self,
         ])
 }
 
@@ -17,7 +18,8 @@ struct TenantCreateCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a tenant, unless it exists.",
         discussion: """
-            Other commands act in it with --tenant or COVEY_TENANT.
+            Other commands act in it with --tenant or COVEY_TENANT. Its VMs reach no private address until covey \
+            tenant set allows that.
 
             Example: covey tenant create ci
             """)
@@ -66,6 +68,31 @@ struct TenantInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try global.printed.object(try await global.connect { try await $0.account(of: name) }, name: name)
+        return 0
+    }
+}
+
+/// `covey tenant set`.
+struct TenantSetCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "set", abstract: "Set which private addresses a tenant's VMs and pulls may reach.",
+        discussion: """
+            The list replaces the one before, and applies to running VMs and their open connections.
+
+            Example: covey tenant set ci --allow 10.1.0.0/16,10.2.0.5
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "Comma-separated address blocks, all, or none.")
+    var allow: String
+
+    @Argument(help: "The tenant.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        let reach = try AddressPolicy(texts: allow.split { $0 == "," || $0.isWhitespace }.map(String.init))
+        try global.printed.mutated(try await global.connect { try await $0.setReach(of: name, reach) }, name: name)
         return 0
     }
 }

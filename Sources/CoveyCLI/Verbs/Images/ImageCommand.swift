@@ -10,7 +10,7 @@ struct ImageCommand: AsyncParsableCommand {
             ImageListCommand.self, ImagePullCommand.self, ImageBuildCommand.self, ImageInspectCommand.self,
             ImageHistoryCommand.self, ImageExportCommand.self, ImageImportCommand.self,
             ImageRemoveCommand.self, ImageRegisterCommand.self, ImagePromoteCommand.self,
-            ImageCatalogCommand.self, ImageTagCommand.self, ImagePruneCommand.self,
+            ImageCatalogCommand.self, ImageTagCommand.self, ImagePruneCommand.self, ImageShareCommand.self,
         ])
 }
 
@@ -23,7 +23,7 @@ struct ImageListCommand: Verb {
     static var columns: [Column<Image>] {
         [
             Column("NAME") { $0.metadata.name },
-            Column("STATE") { $0.status.state.rawValue },
+            Column("STATE") { $0.status.state.rawValue + ($0.status.shared ? ",shared" : "") },
             Column("SIZE") { $0.status.size?.rounded ?? "-" },
             Column("DIGEST") { $0.status.digest.map { String($0.prefix(19)) } ?? "-" },
             Column("CREATED") { $0.metadata.createdAt.inSeconds },

@@ -9,7 +9,7 @@ struct KernelCommand: AsyncParsableCommand {
         commandName: "kernel", abstract: "Manage guest kernels.", discussion: "Example: covey kernel ls",
         subcommands: [
             KernelListCommand.self, KernelImportCommand.self, KernelInspectCommand.self, KernelRemoveCommand.self,
-            KernelPullCommand.self, KernelCatalogCommand.self,
+            KernelPullCommand.self, KernelCatalogCommand.self, KernelShareCommand.self,
         ])
 }
 
@@ -25,7 +25,7 @@ struct KernelListCommand: Verb {
             let columns: [Column<Kernel>] = [
                 Column("NAME") { $0.metadata.name },
                 Column("RELEASE") { $0.status.release ?? "-" },
-                Column("STATE") { $0.status.state.rawValue },
+                Column("STATE") { $0.status.state.rawValue + ($0.status.shared ? ",shared" : "") },
                 Column("DEFAULT") { $0.spec.isDefault ? "yes" : "no" },
                 Column("MODULES") { String($0.status.modules) },
                 Column("SIZE") { $0.status.allocated?.rounded ?? "-" },

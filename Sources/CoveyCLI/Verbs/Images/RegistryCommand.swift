@@ -38,10 +38,10 @@ struct RegistryLoginCommand: Verb {
 
     func perform() async throws -> Int32 {
         let host = try RegistryHost(registry).name
-        guard let user = try user ?? ask("User: ", hidden: false), !user.isEmpty, !user.contains(":") else {
+        guard let user = try user ?? Prompt.ask("User: ", hidden: false), !user.isEmpty, !user.contains(":") else {
             throw ValidationError("specify the user with -u")
         }
-        let typed = passwordFromInput ? try firstLine() : try ask("Password: ", hidden: true)
+        let typed = passwordFromInput ? try firstLine() : try Prompt.ask("Password: ", hidden: true)
         guard let password = typed, !password.isEmpty else {
             throw ValidationError("pass the password on standard input with --password-stdin")
         }
@@ -63,27 +63,6 @@ struct RegistryLoginCommand: Verb {
             if line.hasSuffix("\r") { line.removeLast() }
             return line
         }
-    }
-
-    /// Asks on the terminal; nil where there is none.
-    private func ask(_ prompt: String, hidden: Bool) throws -> String? {
-        guard isatty(STDIN_FILENO) == 1 else { return nil }
-        Standard.error(prompt)
-        var settings = termios()
-        try check("tcgetattr") { tcgetattr(STDIN_FILENO, &settings) }
-        let before = settings
-        if hidden {
-            settings.c_lflag &= ~tcflag_t(ECHO)
-            try check("tcsetattr") { tcsetattr(STDIN_FILENO, TCSAFLUSH, &settings) }
-        }
-        defer {
-            var old = before
-            if hidden {
-                _ = tcsetattr(STDIN_FILENO, TCSAFLUSH, &old)
-                Standard.error("\n")
-            }
-        }
-        return readLine()
     }
 }
 

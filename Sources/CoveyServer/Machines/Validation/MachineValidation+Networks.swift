@@ -99,8 +99,9 @@ extension MachineResolution {
         guard !open.isEmpty else { return }
         let holders = try await context.bounded("checking host ports") { try await $0.portHolders(on: node, open) }
         guard let holder = holders.first else { return }
-        let program = holder.program ?? "another process"
-        let pid = holder.pid.map { " (pid \($0))" } ?? ""
+        let seesHost = Caller.acting.may(Permission(.node, .read), in: nil)
+        let program = (seesHost ? holder.program : nil) ?? "another process"
+        let pid = (seesHost ? holder.pid : nil).map { " (pid \($0))" } ?? ""
         throw CoveyError(
             .conflict,
             "port \(holder.port.hostPort)/\(holder.port.transport.rawValue) on \(holder.port.place) is in use "

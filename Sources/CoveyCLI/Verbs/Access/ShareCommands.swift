@@ -1,0 +1,51 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey image share`.
+struct ImageShareCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "share", abstract: "Let every tenant use an image.",
+        discussion: """
+            A tenant's own image of the same name comes first.
+
+            Example: covey image share nginx
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(help: "Stop sharing it. VMs that have it keep it.")
+    var off = false
+
+    @Argument(help: "The image.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try global.printed.mutated(try await global.connect { try await $0.shareImage(name, !off) }, name: name)
+        return 0
+    }
+}
+
+/// `covey kernel share`.
+struct KernelShareCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "share", abstract: "Let every tenant use a kernel.",
+        discussion: """
+            A tenant without a kernel of its own boots a shared one.
+
+            Example: covey kernel share debian
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Flag(help: "Stop sharing it. VMs that have it keep it.")
+    var off = false
+
+    @Argument(help: "The kernel.")
+    var name: String
+
+    func perform() async throws -> Int32 {
+        try global.printed.mutated(try await global.connect { try await $0.shareKernel(name, !off) }, name: name)
+        return 0
+    }
+}

@@ -1,0 +1,122 @@
+internal import CoveyAPI
+package import CoveyModel
+internal import GRPCCore
+internal import GRPCNIOTransportHTTP2Posix
+internal import SwiftProtobuf
+
+/// The services `Auth`, `Tokens` and `Roles`.
+package struct AccessClient: Sendable {
+    let client: CoveyClient
+    private var auth: Covey_V1_Auth.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
+    private var tokens: Covey_V1_Tokens.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
+    private var roles: Covey_V1_Roles.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
+
+    /// Finds out, in one attempt, whether a node serves this caller.
+    func probe(within limit: Duration) async throws -> CallerIdentity {
+        var client = client
+        client.timeout = limit
+        return try CallerIdentity(
+            try await client.once { [client] in try await auth.whoAmI(.init(), options: client.options) })
+    }
+
+    /// Who the daemon takes this caller for.
+    package func whoAmI() async throws -> CallerIdentity {
+        try CallerIdentity(try await client.repeatable { try await auth.whoAmI(.init(), options: client.options) })
+    }
+
+    /// The same, recorded in the audit log.
+    package func login() async throws -> CallerIdentity {
+        try CallerIdentity(try await client.repeatable { try await auth.login(.init(), options: client.options) })
+    }
+
+    /// Whether this caller has a permission in its tenant.
+    package func can(_ permission: String) async throws -> Bool {
+        let request = Covey_V1_CanIRequest.with { ($0.tenant, $0.permission) = (client.tenant, permission) }
+        return try await client.repeatable { try await auth.canI(request, options: client.options).allowed }
+    }
+
+    /// The API's CA, after replacing it if `rotates`.
+    package func authority(rotates: Bool = false) async throws -> (certificate: String, hash: String) {
+        let answer =
+            rotates
+            ? try await client.once { try await auth.rotateCA(.init(), options: client.options) }
+            : try await client.repeatable { try await auth.getCA(.init(), options: client.options) }
+        return (answer.certificate, answer.hash)
+    }
+
+    /// Creates a token, or registers a client certificate in PEM form, which has no secret.
+    package func createToken(
+        _ name: String, role: String, allTenants: Bool = false, ttl: Duration? = nil, certificate: String? = nil
+    ) async throws -> (token: APIToken, secret: String, notices: [String]) {
+        let request = Covey_V1_CreateTokenRequest.with {
+            ($0.tenant, $0.name, $0.role, $0.allTenants) = (client.namedTenant, name, role, allTenants)
+            if let ttl { $0.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
+            if let certificate { $0.certificate = certificate }
+        }
+        let answer = try await client.once { try await tokens.create(request, options: client.options) }
+        return (try APIToken(answer.token), answer.secret, answer.notices)
+    }
+
+    /// The tokens that this caller may see.
+    package func listTokens() async throws -> [APIToken] {
+        try await all { page in
+            let request = Covey_V1_ListTokensRequest.with { ($0.tenant, $0.pageToken) = (client.namedTenant, page) }
+            let answer = try await tokens.list(request, options: client.options)
+            return (try answer.items.map { try APIToken($0) }, answer.nextPageToken)
+        }
+    }
+
+    /// Revokes a token by its name or id.
+    package func deleteToken(_ name: String) async throws -> APIToken {
+        let request = Covey_V1_DeleteTokenRequest.with { ($0.tenant, $0.name) = (client.namedTenant, name) }
+        return try APIToken(try await client.repeatable { try await tokens.delete(request, options: client.options) })
+    }
+
+    /// Creates a role.
+    package func createRole(_ name: String, permissions: [String]) async throws -> Role {
+        let request = Covey_V1_CreateRoleRequest.with {
+            ($0.tenant, $0.name, $0.permissions) = (client.namedTenant, name, permissions)
+        }
+        return try Role(try await client.repeatable { try await roles.create(request, options: client.options) })
+    }
+
+    /// The roles that this caller may see, with their grants.
+    package func listRoles() async throws -> [Role] {
+        try await all { page in
+            let request = Covey_V1_ListRolesRequest.with { ($0.tenant, $0.pageToken) = (client.namedTenant, page) }
+            let answer = try await roles.list(request, options: client.options)
+            return (try answer.items.map { try Role($0) }, answer.nextPageToken)
+        }
+    }
+
+    /// Deletes a role that nobody has.
+    package func deleteRole(_ name: String) async throws -> Role {
+        let request = Covey_V1_DeleteRoleRequest.with { ($0.tenant, $0.name) = (client.namedTenant, name) }
+        return try Role(try await client.repeatable { try await roles.delete(request, options: client.options) })
+    }
+
+    /// Gives a user or group a role, or takes it away.
+    package func set(role: String, of subject: String, allTenants: Bool = false, isGranted: Bool) async throws
+        -> (grant: RoleGrant, notices: [String])
+    {
+        let request = Covey_V1_RoleGrantRequest.with {
+            ($0.tenant, $0.role, $0.subject, $0.allTenants) = (client.namedTenant, role, subject, allTenants)
+        }
+        let answer = try await client.repeatable {
+            isGranted
+                ? try await roles.grant(request, options: client.options)
+                : try await roles.revoke(request, options: client.options)
+        }
+        return (RoleGrant(answer.grant), answer.notices)
+    }
+
+    private func all<Item: Sendable>(_ page: @Sendable (String) async throws -> ([Item], String)) async throws -> [Item]
+    {
+        var (all, next) = ([Item](), "")
+        repeat {
+            let answer = try await client.repeatable { [next] in try await page(next) }
+            (all, next) = (all + answer.0, answer.1)
+        } while !next.isEmpty
+        return all
+    }
+}

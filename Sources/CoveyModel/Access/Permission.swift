@@ -1,0 +1,66 @@
+/// A verb on a kind, such as `vm:read`.
+package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertible {
+    /// What is acted on.
+    package enum Kind: String, Hashable, Sendable, CaseIterable {
+        case vm, image, kernel, volume, network, snapshot, pool, operation, event, token, role, audit, tenant, node
+        /// Networks that reach the host or other tenants, chosen address blocks, and pulls from any address.
+        case hostNetwork = "host-network"
+        /// Published ports outside ``Permission/tenantPorts``.
+        case hostPort = "host-port"
+        /// Drivers other than QEMU.
+        case hostDriver = "host-driver"
+        /// Image builds, which run package scripts as root, and catalogs without a signature.
+        case hostBuild = "host-build"
+        /// Imported guest memory, which can run code in the VMM.
+        case hostMemory = "host-memory"
+        /// VMs that have a directory of the host.
+        case hostShare = "host-share"
+
+        /// What a tenant runs.
+        package static let workloads: [Kind] = [
+            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .operation, .event,
+        ]
+
+        /// The verbs that it has.
+        package var verbs: [Verb] { rawValue.hasPrefix("host-") ? [.use] : Verb.allCases }
+    }
+
+    /// What is done.
+    package enum Verb: String, Hashable, Sendable, CaseIterable { case read, create, change, delete, use }
+
+    /// The host ports that can be published without `host-port:use`: above those of common services, and below the
+    /// kernel's ephemeral range.
+    package static let tenantPorts: ClosedRange<UInt16> = 20000...32767
+
+    /// What is acted on.
+    package var kind: Kind
+    /// What is done.
+    package var verb: Verb
+
+    /// Creates a permission.
+    package init(_ kind: Kind, _ verb: Verb) { (self.kind, self.verb) = (kind, verb) }
+
+    /// `vm:read`.
+    package var description: String { "\(kind.rawValue):\(verb.rawValue)" }
+
+    /// Whether it counts only if it is granted for all tenants.
+    package var isClusterWide: Bool { kind == .node || kind == .tenant && verb != .read }
+
+    package static func < (a: Permission, b: Permission) -> Bool { a.description < b.description }
+
+    /// Reads `KIND:VERB`. `*` is every verb, or every one of ``Kind/workloads``. Errors: ``ErrorCode/invalid``.
+    package static func parse(_ text: String) throws(CoveyError) -> [Permission] {
+        let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        let kinds = parts[0] == "*" ? Kind.workloads : Kind(rawValue: parts[0]).map { [$0] } ?? []
+        let found = kinds.flatMap { kind in
+            kind.verbs.filter { parts.last == "*" || parts.last == $0.rawValue }.map { Permission(kind, $0) }
+        }
+        guard parts.count == 2, !found.isEmpty else {
+            throw CoveyError(
+                .invalid, "\"\(text.prefix(64))\" is not a permission",
+                remedy: "write KIND:VERB. Kinds: \(Kind.allCases.map(\.rawValue).joined(separator: ", ")). "
+                    + "Verbs: \(Verb.allCases.map(\.rawValue).joined(separator: ", ")); host- kinds have only use")
+        }
+        return found
+    }
+}
