@@ -309,7 +309,7 @@ let benchmarks: [Target] = [
         dependencies: [
             "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
             "CoveyStore", "CoveyControl", "CoveyScheduler",
-            "CoveyTesting", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging,
+            "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging, protobuf,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)
 ]
 

@@ -5,7 +5,8 @@ run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-st
     debian-archive-keyring ca-certificates etcd-server)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl rsync attr libcap2-bin curl
-    etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml)
+    etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
+    python3-protobuf)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }

@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 import time
 
+from .access import access, flood
 from .cluster import failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon
@@ -299,6 +300,8 @@ SUITES = {
     "scheduler": (scheduler, False, True),
     "placements": (placements, False, True),
     "forwarding": (forwarding, False, False),
+    "access": (access, False, False),
+    "flood": (flood, False, False),
     "failover": (failover, False, False),
     "migration": (migration, False, False),
     "replication": (replication, False, False),

@@ -50,6 +50,11 @@ enum CoveyBench {
                     place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
                 ).run()
                 answer = [:]
+            case ("remote", 5):
+                let calls = RemoteCalls(socket: arguments[2], port: try number(arguments[3]), tenant: arguments[4])
+                let count = try number(arguments[5])
+                if arguments[1] == "flood" { return try await calls.flood(loops: count) }
+                answer = try await arguments[1] == "costs" ? calls.costs(rounds: count) : calls.latencies(calls: count)
             default:
                 throw CoveyError(
                     .invalid, "unknown arguments",
@@ -59,7 +64,8 @@ enum CoveyBench {
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
-                        | steady-writes ours|bare ADDRESS SECONDS
+                        | steady-writes ours|bare ADDRESS SECONDS \
+                        | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)
             }
             let encoder = JSONEncoder()

@@ -15,6 +15,8 @@ package struct CoveyClient: Sendable {
     package private(set) var tenant: String
     /// The same if the user has named it, and else empty: some requests are then about all tenants.
     let namedTenant: String
+    /// Whether the caller has a role for all tenants, without which it cannot list nodes.
+    package private(set) var isClusterWide = true
     /// How long a call may take that is not a stream.
     package var timeout: Duration
 
@@ -90,6 +92,7 @@ package struct CoveyClient: Sendable {
                     do {
                         let own = try await client.access.probe(within: .seconds(first + 1 < servers.count ? 5 : 20))
                         client.tenant = tenant ?? own.tenant
+                        client.isClusterWide = own.grants.contains { $0.tenant == nil }
                     } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
                         reason = error.causes.last ?? error.message
                         return nil

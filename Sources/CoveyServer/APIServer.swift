@@ -6,7 +6,6 @@ internal import CoveySystem
 package import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 package import Logging
-internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
@@ -117,7 +116,7 @@ package final class APIServer: Sendable {
     ///
     /// - Parameters:
     ///   - node: What other nodes ask of this one; nil on a standalone host.
-    ///   - onListening: Gets each port that it has bound.
+    ///   - onListening: Gets each IPv4 port that it has bound.
     package func serveTCP(
         node: (artifacts: any ArtifactSource, machines: any MachineReceiver)? = nil,
         onListening: @escaping @Sendable (UInt16) -> Void = { _ in }
@@ -131,10 +130,6 @@ package final class APIServer: Sendable {
         var config = transportConfiguration
         config.connection.maxIdleTime = .seconds(1800)
         config.channelDebuggingCallbacks.onAcceptTCPConnection = listener.accepted
-        config.channelDebuggingCallbacks.onBindTCPListener = { channel in
-            if let port = channel.localAddress?.port { onListening(UInt16(port)) }
-            return channel.eventLoop.makeSucceededVoidFuture()
-        }
         var extra: [any RegistrableRPCService] = []
         if let node, let host = context.cluster {
             let nodes = context.repositories.nodes
@@ -146,6 +141,9 @@ package final class APIServer: Sendable {
                     address: .init(address), transportSecurity: .plaintext, config: config)
                 let server = makeServer(transport, callers: .tls(authenticator), extra: extra)
                 group.addTask { try await Self.serve(server, at: address) }
+                group.addTask {
+                    if let port = try? await transport.listeningAddress.ipv4?.port { onListening(UInt16(port)) }
+                }
             }
             guard let host = context.cluster, let identity, identity.isVoter else { return }
             let address = NodeAddress(ip: identity.address.ip, port: identity.address.joinPort)

@@ -29,7 +29,7 @@ package struct TokenBuckets: Sendable {
 
     /// How long it takes until a bucket has a token, from a time since some fixed instant; zero if it has one.
     package func wait(for key: String, _ limit: RateLimit, at now: Duration) -> Duration {
-        max(.zero, (full[key] ?? now) - now - .seconds((limit.burst - 1) / limit.perSecond))
+        max(.zero, (full[key] ?? now) - now - .seconds(1 / limit.perSecond) * (Int(limit.burst) - 1))
     }
 
     /// Takes a token, if need be one that is yet to come.

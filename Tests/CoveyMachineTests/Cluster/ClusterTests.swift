@@ -17,6 +17,7 @@ struct ClusterTests {
             try await forward(through: cluster.a, to: far)
             try await replicate(cluster, far)
             try await limit(cluster, far)
+            try await TenantSteps(cluster: cluster).run()
             try await examine(cluster)
             try await refuseStrangers(cluster)
             try await lose(cluster, far, usedToken: token)
@@ -267,7 +268,7 @@ struct ClusterTests {
                     + "-H 'content-type: application/grpc' -H 'te: trailers' -H 'covey-peer-uid: 0' "
                     + "https://\(cluster.a.address):7443/covey.v1.Monitoring/Version")
         }
-        #expect(try await call("").code != 0)
+        #expect(try await call("").text.contains("grpc-status: 16"))
         #expect(try await call("--cert \(pki)/client.pem --key \(pki)/client.key").text.contains("grpc-status: 16"))
         #expect(try await call("--cert \(own)/node.pem --key \(own)/node.key").text.contains("grpc-status: 0"))
     }

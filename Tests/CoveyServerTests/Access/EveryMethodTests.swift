@@ -91,7 +91,8 @@ struct EveryMethodTests {
                     if method.clientStreaming { for try await _ in response.messages {} }
                 }
             } catch let error as RPCError { code = error.code }
-            let isRefused = code == .permissionDenied || code == .unauthenticated
+            // The fake registry refuses an empty password.
+            let isRefused = code == .permissionDenied || code == .unauthenticated && method.name != "CheckLogin"
             #expect(Self.allows(role, method) ? !isRefused : code == refusal, "\(role): \(method.path): \(code as Any)")
         }
     }

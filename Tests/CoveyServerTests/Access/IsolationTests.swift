@@ -74,7 +74,10 @@ struct IsolationTests {
                 "host-build:use",
                 { _ = try await $0.pullImage(CatalogReference(catalog: "acme", name: "x", insecure: true)) }
             ),
-            ("host-share:use", { _ = try await $0.exec("shared", Program(arguments: ["true"])) { _ in } }),
+            (
+                "host-share:use",
+                { _ = try await $0.exec("shared", Program(arguments: ["true"]), detach: true) { _ in } }
+            ),
             ("host-share:use", { _ = try await $0.forkMachine("shared") }),
         ])
     }
@@ -159,16 +162,19 @@ struct IsolationTests {
             let token = try await cluster.token("operator", in: "default")
             let ports = [20000, 20001].map { PublishedPort(hostPort: $0, guestPort: 80) }
             let hidden = try await cluster.addMachine("hidden") { $0.ports = [ports[0]] }
-            try await cluster.addMachine("web", in: "default")
+            try await cluster.addBase()
             try await cluster.repositories.events.tell(
                 Happening(.created, "hidden"), about: ResourceReference("node", "a"), "a", .standard)
             cluster.hosts[0].gateway.state.withLock {
+                $0.networks = NetworkHostFacts(available: true)
                 $0.holders = [PortHolder(port: ports[1], pid: 4711, program: "hidden")]
                 $0.loose = [PrunedItem(kind: .blob, name: "hidden", freed: .mebibytes(1))]
             }
             try await cluster.remote(token) { client async throws in
                 for port in ports {
-                    let error = await failure { try await Self.change { $0.publish = [port] }(client) }
+                    let error = await failure {
+                        try await Self.create { ($0.ports, $0.placement.node) = ([port], "a") }(client)
+                    }
                     #expect(error?.code == .conflict && error?.resource?.name != "hidden")
                     #expect(error?.message.contains("hidden") == false)
                 }

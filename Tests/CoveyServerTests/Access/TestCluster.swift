@@ -131,6 +131,7 @@ struct TestCluster: Sendable {
         for await port in ports.prefix(2) { host.port += port }
         var node = Node.simulated(name, id: id, cpus: 64, memory: .gibibytes(64))
         node.status.address = NodeAddress(ip: loopback, port: host.port)
+        try await nodes.claim(name, for: id)
         try await nodes.register(node)
         group.addTask { try await nodes.stayPresent(id, as: name, for: 600, clock: StoreClock()) }
         hosts.append(host)
@@ -209,7 +210,11 @@ extension GRPCCore.Metadata {
     static func bearer(_ token: String?) -> Self { token.map { ["authorization": "Bearer \($0)"] } ?? [:] }
 }
 
-/// Polls until a condition holds. The suite's time limit is its deadline.
+/// Polls until a condition holds.
 func until(_ condition: () async throws -> Bool) async throws {
-    while try await !condition() { try await Task.sleep(for: .milliseconds(10)) }
+    let end = ContinuousClock.now + .seconds(180)
+    while try await !condition() {
+        try #require(ContinuousClock.now < end)
+        try await Task.sleep(for: .milliseconds(10))
+    }
 }

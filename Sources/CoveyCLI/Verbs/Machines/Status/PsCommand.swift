@@ -55,8 +55,9 @@ enum MachineColumns {
     static func columns(
         for machines: [VirtualMachine], of client: CoveyClient
     ) async throws -> [Column<VirtualMachine>] {
-        guard Set(machines.map(\.status.node)).count > 1 else { return all }
-        let nodes = try await client.listNodes()
+        guard Set(machines.map(\.status.node)).count > 1, client.isClusterWide,
+            let nodes = try? await client.listNodes()
+        else { return all }
         let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
         var columns = all
         columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 3)
