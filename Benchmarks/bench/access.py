@@ -20,7 +20,7 @@ def serving(programs: str, **settings: str) -> Iterator[list[str]]:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     with mock.patch.dict(os.environ, COVEY_API_LISTEN=f"127.0.0.1:{port}", **settings), Daemon(programs) as daemon:
-        daemon.run("kernel", "share", "debian")
+        daemon.run("kernel", "share")
         daemon.run("image", "share", "busybox")
         for tenant in "ab":
             daemon.run("tenant", "create", tenant)

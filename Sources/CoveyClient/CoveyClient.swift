@@ -81,7 +81,7 @@ package struct CoveyClient: Sendable {
             return try await with(GRPCClient(transport: transport), body)
         case .remote(let api):
             let remote = try RemoteConnection(api)
-            var reason = ""
+            var failure: CoveyError?
             // A node may take connections and still not serve, so each gets its turn as the first.
             for first in api.servers.indices {
                 let servers = Array(api.servers[first...] + api.servers[..<first])
@@ -94,17 +94,14 @@ package struct CoveyClient: Sendable {
                         client.tenant = tenant ?? own.tenant
                         client.isClusterWide = own.grants.contains { $0.tenant == nil }
                     } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
-                        reason = error.causes.last ?? error.message
+                        failure = error
                         return nil
                     }
                     return try await body(client)
                 }
                 if let result { return result }
             }
-            throw remote.refusal
-                ?? CoveyError(
-                    .unavailable, "cannot reach the covey daemon at \(endpoint): \(reason)",
-                    remedy: "check the address, that the daemon runs with api.listen set, and that its port is open")
+            throw remote.refusal(after: failure, at: endpoint)
         }
     }
 

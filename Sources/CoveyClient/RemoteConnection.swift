@@ -48,12 +48,20 @@ final class RemoteConnection: Sendable {
     /// What adds the token to each call.
     var interceptors: [any ClientInterceptor] { token.map { [BearerToken(token: $0)] } ?? [] }
 
-    /// Why no node has answered, if that is known better than the transport knows it.
-    var refusal: CoveyError? {
-        guard sawOtherCA.load(ordering: .relaxed) else { return nil }
+    /// Why no node has served, given the last one's failure.
+    func refusal(after failure: CoveyError?, at endpoint: DaemonEndpoint) -> CoveyError {
+        guard !sawOtherCA.load(ordering: .relaxed) else {
+            return CoveyError(
+                .unauthenticated, "the server's certificate is not valid under the CA that this credential names",
+                remedy: "check the address and this computer's clock; if the CA was rotated, ask for a new token")
+        }
+        // The daemon has said it itself.
+        if let failure, failure.code == .unavailable, failure.causes.isEmpty { return failure }
+        let cause = failure?.causes.last ?? "no answer"
         return CoveyError(
-            .unauthenticated, "the server's certificate is not valid under the CA that this credential names",
-            remedy: "check the address and this computer's clock; if the CA was rotated, ask for a new token")
+            .unavailable,
+            "cannot reach the covey daemon at \(endpoint): \(cause.contains("refused") ? "connection refused" : cause)",
+            remedy: "check the address, that the daemon runs with api.listen set, and that its port is open")
     }
 
     /// A transport to the first of some servers that takes a connection, also after a connection is lost.

@@ -46,6 +46,16 @@ import Testing
         #expect(Voters.next([node(1, voter: true), node(2), node(3)], present: [nodeID(1), nodeID(2)]) == nil)
     }
 
+    @Test("a cluster is shrinking until its surplus voter has become a worker, and not while it grows")
+    func shrinking() {
+        var two = [node(1, voter: true), node(2, voter: true)]
+        #expect(Voters.isShrinking(two) && !Voters.isShrinking(two + [node(3)]))
+        two[1].spec.voter = false
+        #expect(Voters.isShrinking(two))
+        two[1].status.voter = false
+        #expect(!Voters.isShrinking(two))
+    }
+
     @Test("removing a node revokes its certificates, and none can be recorded for it afterwards")
     func revocation() async throws {
         let repositories = try await open()

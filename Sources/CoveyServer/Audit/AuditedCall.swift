@@ -30,7 +30,8 @@ final class AuditedCall: Sendable {
         }
         entry.withLock { entry in
             (entry.tenant, entry.requestID) = (tenant, Self.bounded(scope?.scopeRequestID))
-            entry.resource = Self.bounded((message as? any NamedMessage)?.name)
+            entry.resource = Self.bounded(
+                (message as? Covey_V1_PullImageRequest)?.reference ?? (message as? any NamedMessage)?.name)
         }
     }
 

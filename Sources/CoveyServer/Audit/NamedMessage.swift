@@ -37,7 +37,6 @@ extension Covey_V1_MigrateVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_PackRequest: NamedMessage {}
 extension Covey_V1_PauseVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_PromoteImageRequest: NamedMessage {}
-extension Covey_V1_PullImageRequest: NamedMessage {}
 extension Covey_V1_PullImageEntryRequest: NamedMessage {}
 extension Covey_V1_RemoveNodeRequest: NamedMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: NamedMessage {}

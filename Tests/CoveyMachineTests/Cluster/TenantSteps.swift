@@ -30,11 +30,11 @@ struct TenantSteps {
             cp "$2" "$1/covey"; chmod 755 "$1/covey"
             "$3" in "$1" switch sh -ec 'ip address add 192.0.2.9/24 dev switch; ip address add 10.77.0.1/32 dev switch'
             "$3" in "$1" switch busybox httpd -p 80 -h "$1/image/www"; echo office > "$1/image/www/index.html"
-            for node in a b c; do "$3" in "$1" $node ip route add 10.77.0.1 via 192.0.2.9; done
+            for node in a b c; do "$3" in "$1" $node ip route add 10.0.0.0/8 via 192.0.2.9; done
             """
         try await runScript(
             office, cluster.directory, cluster.programs.covey, "\(Programs.checkout)/scripts/local-cluster")
-        try await a.succeed("kernel", "share", try await a.succeed("kernel", "ls", "-q").lines.joined())
+        try await a.succeed("kernel", "share")
         try await a.succeed("image", "share", "site")
         var tokens: [String] = []
         for (tenant, node) in [("red", "a"), ("blue", "b")] {
@@ -65,10 +65,9 @@ struct TenantSteps {
                 wget -qO- http://$target/ 2>&1 | sed 's/.*bad address.*/unknown/; s/.*No route.*/refused/'
             done
             """
-        #expect(
-            try await remote(red, [c], "exec", "red", "sh", "-c", probe).lines
-                == ["red", "office", "refused", "refused", "unknown", "unknown", "unknown"])
-        try await c.succeed("tenant", "set", "red", "--allow", "10.0.0.0/8")
+        let reached = try await remote(red, [c], "exec", "red", "sh", "-c", probe).lines
+        try #require(reached == ["red", "office", "refused", "refused", "unknown", "unknown", "unknown"])
+        try await c.succeed("tenant", "set", "red", "--allow", "10.77.0.1")
         try await eventually("the office is reached, and still no other tenant", within: .seconds(90)) {
             try await remote(red, [c], "exec", "red", "sh", "-c", probe).lines.dropFirst(2).prefix(2) == [
                 "office", "refused",

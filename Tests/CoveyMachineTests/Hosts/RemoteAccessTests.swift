@@ -76,7 +76,7 @@ struct RemoteAccessTests {
                     try await run([host.programs.covey] + words, input: input)
                 }
 
-                try await host.succeed("kernel", "share", try await host.succeed("kernel", "ls", "-q").lines.joined())
+                try await host.succeed("kernel", "share")
                 let token = try await host.succeed(
                     "token", "create", "ci", "-q", "--tenant", "team", "--role", "operator"
                 ).lines.joined()

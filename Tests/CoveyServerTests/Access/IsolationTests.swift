@@ -163,6 +163,8 @@ struct IsolationTests {
             let ports = [20000, 20001].map { PublishedPort(hostPort: $0, guestPort: 80) }
             let hidden = try await cluster.addMachine("hidden") { $0.ports = [ports[0]] }
             try await cluster.addBase()
+            // So a VM is bound, and its ports are claimed, within the call.
+            try await cluster.repositories.nodes.update(cluster.hosts[0].id) { $0.spec = NodeSpec() }
             try await cluster.repositories.events.tell(
                 Happening(.created, "hidden"), about: ResourceReference("node", "a"), "a", .standard)
             cluster.hosts[0].gateway.state.withLock {
@@ -173,7 +175,7 @@ struct IsolationTests {
             try await cluster.remote(token) { client async throws in
                 for port in ports {
                     let error = await failure {
-                        try await Self.create { ($0.ports, $0.placement.node) = ([port], "a") }(client)
+                        try await Self.create { $0.ports = [port] }(client)
                     }
                     #expect(error?.code == .conflict && error?.resource?.name != "hidden")
                     #expect(error?.message.contains("hidden") == false)

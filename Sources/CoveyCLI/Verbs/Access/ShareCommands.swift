@@ -33,7 +33,7 @@ struct KernelShareCommand: Verb {
         discussion: """
             A tenant without a kernel of its own boots a shared one.
 
-            Example: covey kernel share debian
+            Example: covey kernel share
             """)
 
     @OptionGroup var global: GlobalOptions
@@ -41,11 +41,20 @@ struct KernelShareCommand: Verb {
     @Flag(help: "Stop sharing it. VMs that have it keep it.")
     var off = false
 
-    @Argument(help: "The kernel.")
-    var name: String
+    @Argument(help: "The kernel (default: the default kernel).")
+    var name: String?
 
     func perform() async throws -> Int32 {
-        try global.printed.mutated(try await global.connect { try await $0.shareKernel(name, !off) }, name: name)
+        let kernel = try await global.connect { client in
+            if let name { return try await client.shareKernel(name, !off) }
+            let own = try await client.listKernels().filter { $0.metadata.tenant == client.tenant }
+            guard let standard = own.first(where: \.spec.isDefault) else {
+                throw CoveyError(
+                    .notFound, "there is no default kernel", remedy: "import one: covey kernel import debian")
+            }
+            return try await client.shareKernel(standard.metadata.name, !off)
+        }
+        try global.printed.mutated(kernel, name: kernel.metadata.name)
         return 0
     }
 }
