@@ -22,9 +22,9 @@ extension LocalGateway {
     }
 
     package func checkLogin(
-        on node: NodeID, registry: String, plainHTTP: Bool, _ credentials: RegistryCredentials
+        on node: NodeID, registry: String, plainHTTP: Bool, reach: AddressPolicy?, _ credentials: RegistryCredentials
     ) async throws {
         try await check(node)
-        try await registries.check(registry, plainHTTP: plainHTTP, credentials)
+        try await registries.check(registry, plainHTTP: plainHTTP, reach: reach, credentials)
     }
 }

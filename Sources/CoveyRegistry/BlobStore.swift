@@ -54,25 +54,49 @@ final class BlobStore: Sendable {
     }
 
     /// Brings a blob, once however many ask for it. The blob has to be marked.
+    ///
+    /// Without `reusing` every byte is downloaded, so that knowing a digest gives no access to another tenant's blob.
     func bring(
-        _ descriptor: Descriptor, name: String, limit: ByteCount, progress: @escaping BlobTransfer.Progress,
-        open: BlobTransfer.Opening
+        _ descriptor: Descriptor, name: String, limit: ByteCount, reusing: Bool,
+        progress: @escaping BlobTransfer.Progress, open: BlobTransfer.Opening
     ) async throws {
         let (digest, size) = (descriptor.digest, descriptor.size)
+        let wanted = BlobTransfer.Wanted(size: ByteCount(size), digest: digest, limit: limit, name: name)
+        guard reusing else {
+            // A file of its own: it resumes no other download, and a stalled server delays no other pull.
+            let own = try temporaryName()
+            mark([own])
+            defer { unmark([own]) }
+            do { return try await download(wanted, to: partial(own), as: digest, progress, open) } catch {
+                try await pool.run { @Sendable () throws in try removeFile(self.partial(own)) }
+                throw error
+            }
+        }
         try await turns.run(digest) {
             if try await pool.run({ @Sendable () throws in try self.holds(digest, size) }) {
                 return progress(size, size)
             }
-            let partial = partial(digest)
-            try await pool.run { @Sendable () throws in
-                for folder in ["sha256", "partial"] { try makeFolder("\(self.root)/\(folder)") }
-            }
-            _ = try await transfer.fetch(
-                to: partial,
-                BlobTransfer.Wanted(size: ByteCount(size), digest: digest, limit: limit, name: name),
-                progress: progress, open: open)
-            try await publish(partial, digest)
+            try await download(wanted, to: partial(digest), as: digest, progress, open)
         }
+    }
+
+    private func download(
+        _ wanted: BlobTransfer.Wanted, to file: String, as digest: ContentDigest,
+        _ progress: @escaping BlobTransfer.Progress, _ open: BlobTransfer.Opening
+    ) async throws {
+        try await pool.run { @Sendable () throws in
+            for folder in ["sha256", "partial"] { try makeFolder("\(self.root)/\(folder)") }
+        }
+        _ = try await transfer.fetch(to: file, wanted, progress: progress, open: open)
+        try await publish(file, digest)
+    }
+
+    /// A random name for a partial file. It has the form of a digest, so that a sweep recognises it.
+    private func temporaryName() throws -> ContentDigest {
+        guard let name = ContentDigest(hex: hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max) })) else {
+            throw CoveyError(.internalError, "invalid digest")
+        }
+        return name
     }
 
     /// Keeps bytes that were verified. The blob has to be marked.
@@ -121,10 +145,8 @@ final class BlobStore: Sendable {
         fill: ((UnsafeRawBufferPointer) throws -> Void) throws -> Void
     ) throws -> (digest: ContentDigest, size: Int64) {
         for folder in ["sha256", "partial"] { try makeFolder("\(root)/\(folder)") }
-        // A name of its own, of the form of all others, so that a sweep knows it.
-        let name = hexadecimal((0..<32).map { _ in UInt8.random(in: .min ... .max) })
-        let path = "\(root)/partial/\(name)"
-        guard let own = ContentDigest(hex: name) else { throw CoveyError(.internalError, "invalid digest") }
+        let own = try temporaryName()
+        let path = partial(own)
         mark([own])
         defer { unmark([own]) }
         do {

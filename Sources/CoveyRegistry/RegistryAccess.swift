@@ -30,14 +30,18 @@ package struct RegistryAccess: Sendable {
 
     /// Asks a registry whether it takes credentials.
     ///
-    /// Errors: ``ErrorCode/unauthenticated``, ``ErrorCode/unavailable``, ``ErrorCode/invalid`` for no registry's host.
-    package func check(_ registry: String, plainHTTP: Bool, _ credentials: RegistryCredentials) async throws {
+    /// Errors: ``ErrorCode/unauthenticated``, ``ErrorCode/unavailable``, ``ErrorCode/invalid`` for no registry's host,
+    /// ``ErrorCode/denied`` for an address outside `reach`.
+    package func check(
+        _ registry: String, plainHTTP: Bool, reach: AddressPolicy? = nil, _ credentials: RegistryCredentials
+    ) async throws {
         // A reference below it says whether it is a registry's host at all.
         let host = try ImageReference("\(registry)/x").registry
         let files = try await pool.run { @Sendable () throws in try settings.authorities(for: host) }
         try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) { session in
             let endpoint = try RegistryRepository.endpoint(
-                host, plainHTTP: plainHTTP, credentials: credentials, settings: settings, session: session)
+                host, plainHTTP: plainHTTP, credentials: credentials, reach: reach, settings: settings, session: session
+            )
             try await endpoint.check()
         }
     }

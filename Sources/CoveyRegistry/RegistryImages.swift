@@ -34,7 +34,8 @@ package struct RegistryImages: LayeredImages {
         return try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) {
             session in
             let repository = try RegistryRepository(
-                reference, plainHTTP: pull.plainHTTP, credentials: access, settings: settings, session: session)
+                reference, plainHTTP: pull.plainHTTP, credentials: access, reach: pull.reach, settings: settings,
+                session: session)
             let platform = Platform.of(settings.architecture)
             let found = try await repository.image(platform)
             return try await fetch(found, of: repository, platform, into: folder, progress)
@@ -100,7 +101,8 @@ package struct RegistryImages: LayeredImages {
         progress: @escaping BlobTransfer.Progress
     ) async throws {
         try await blobs.bring(
-            descriptor, name: name, limit: settings.limits.download, progress: progress
+            descriptor, name: name, limit: settings.limits.download, reusing: !repository.isRestricted,
+            progress: progress
         ) { offset in
             try await repository.blob(descriptor.digest, from: offset)
         }

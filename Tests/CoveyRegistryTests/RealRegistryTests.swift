@@ -23,11 +23,11 @@ struct Puller: Sendable {
 
     /// Pulls an image into a new folder of the scratch folder.
     func pull(
-        _ reference: String, into name: String = "tree", access: String? = nil,
+        _ reference: String, into name: String = "tree", access: String? = nil, reach: AddressPolicy? = nil,
         progress: @escaping ProgressHandler = { _, _, _, _ in }
     ) async throws -> (image: UnpackedImage, tree: String) {
         let tree = try scratch.folder(name)
-        let pull = RegistryPull(reference: reference, access: access)
+        let pull = RegistryPull(reference: reference, access: access, reach: reach)
         return (try await images.pull(pull, into: tree, progress: progress), tree)
     }
 

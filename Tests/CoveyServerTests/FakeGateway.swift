@@ -224,7 +224,7 @@ final class FakeGateway: NodeGateway {
     }
 
     func checkLogin(
-        on node: NodeID, registry: String, plainHTTP: Bool, _ credentials: RegistryCredentials
+        on node: NodeID, registry: String, plainHTTP: Bool, reach: AddressPolicy?, _ credentials: RegistryCredentials
     ) async throws {
         guard credentials.password == "right" else {
             throw CoveyError(.unauthenticated, "\(registry) does not take these credentials")

@@ -19,13 +19,16 @@ final class RegistryEndpoint: Sendable {
     let name: String
     private let session: HTTPSession
     private let credentials: RegistryCredentials?
+    /// The addresses that its requests, redirects and token service may use; nil is all.
+    private let reach: AddressPolicy?
     private let tokens = Mutex<[String: Token]>([:])
     private let turns = Turns<String>()
 
     private static let shortestLife: Duration = .seconds(60)
     private static let answerLimit = 1 << 20
 
-    init(base: URL, name: String, session: HTTPSession, credentials: RegistryCredentials?) {
+    init(base: URL, name: String, session: HTTPSession, credentials: RegistryCredentials?, reach: AddressPolicy?) {
+        self.reach = reach
         self.base = base
         self.name = name
         self.session = session
@@ -72,13 +75,19 @@ final class RegistryEndpoint: Sendable {
         let scope = repository.map { "repository:\($0):pull" } ?? ""
         var request = HTTPRequest(url: url, headers: headers)
         request.authorization = known(scope)
-        let answer = try await session.send(request)
+        let answer = try await send(request)
         guard answer.status == 401, HTTPOrigin(answer.url) == HTTPOrigin(url) else { return answer }
         let challenges = answer.headers["WWW-Authenticate"].flatMap { Challenge.read($0) }
         guard let authorization = try await authorize(challenges, scope, refused: request.authorization) else {
             return answer
         }
         request.authorization = authorization
+        return try await send(request)
+    }
+
+    private func send(_ request: HTTPRequest) async throws -> HTTPAnswer {
+        var request = request
+        request.reach = reach
         return try await session.send(request)
     }
 
@@ -156,7 +165,7 @@ final class RegistryEndpoint: Sendable {
         if let identity = credentials?.identityToken {
             var form = fields
             form += [("grant_type", "refresh_token"), ("refresh_token", identity), ("client_id", "covey")]
-            return try await session.send(
+            return try await send(
                 HTTPRequest(
                     method: .POST, url: url,
                     headers: [(name: "Content-Type", value: "application/x-www-form-urlencoded")],
@@ -170,7 +179,7 @@ final class RegistryEndpoint: Sendable {
         }
         var request = HTTPRequest(url: full)
         if let credentials, !credentials.user.isEmpty { request.authorization = credentials.basic }
-        return try await session.send(request)
+        return try await send(request)
     }
 
     private func refusal() -> CoveyError {

@@ -7,15 +7,20 @@ internal import FoundationEssentials
 struct RegistryRepository: Sendable {
     let reference: ImageReference
     let endpoints: [RegistryEndpoint]
+    /// Whether the caller is a restricted tenant.
+    let isRestricted: Bool
 
     private static let dockerHost = "registry-1.docker.io"
 
-    /// A repository. Credentials go to the registry itself, never to a mirror.
+    /// A repository. Credentials go to the registry itself, never to a mirror. `reach` does not apply to mirrors,
+    /// which the administrator chose.
     init(
-        _ reference: ImageReference, plainHTTP: Bool, credentials: RegistryCredentials?, settings: RegistrySettings,
+        _ reference: ImageReference, plainHTTP: Bool, credentials: RegistryCredentials?, reach: AddressPolicy?,
+        settings: RegistrySettings,
         session: HTTPSession
     ) throws(CoveyError) {
         self.reference = reference
+        isRestricted = reach != nil
         var endpoints: [RegistryEndpoint] = []
         for mirror in settings.mirrors[reference.registry] ?? [] {
             var text = mirror
@@ -25,18 +30,19 @@ struct RegistryRepository: Sendable {
                     .invalid, "the mirror \(mirror) is not an HTTP or HTTPS URL", remedy: "see registry.mirrors")
             }
             endpoints.append(
-                RegistryEndpoint(base: base, name: base.text, session: session, credentials: nil))
+                RegistryEndpoint(base: base, name: base.text, session: session, credentials: nil, reach: nil))
         }
         endpoints.append(
             try RegistryRepository.endpoint(
-                reference.registry, plainHTTP: plainHTTP, credentials: credentials, settings: settings,
+                reference.registry, plainHTTP: plainHTTP, credentials: credentials, reach: reach, settings: settings,
                 session: session))
         self.endpoints = endpoints
     }
 
     /// A registry's own server.
     static func endpoint(
-        _ registry: String, plainHTTP: Bool, credentials: RegistryCredentials?, settings: RegistrySettings,
+        _ registry: String, plainHTTP: Bool, credentials: RegistryCredentials?, reach: AddressPolicy?,
+        settings: RegistrySettings,
         session: HTTPSession
     ) throws(CoveyError) -> RegistryEndpoint {
         let scheme = plainHTTP || settings.plainHTTP.contains(registry) ? "http" : "https"
@@ -44,7 +50,7 @@ struct RegistryRepository: Sendable {
         guard let base = URL(string: "\(scheme)://\(host)"), HTTPOrigin(base) != nil else {
             throw CoveyError(.invalid, "\(registry) is not a valid registry host")
         }
-        return RegistryEndpoint(base: base, name: registry, session: session, credentials: credentials)
+        return RegistryEndpoint(base: base, name: registry, session: session, credentials: credentials, reach: reach)
     }
 
     /// The manifest for a platform, verified.

@@ -128,6 +128,7 @@ package struct BlobTransfer: Sendable {
         case let status: throw HTTPProblem.of(status, answer, name: wanted.name)
         }
         if let length = answer.headers.first(name: "Content-Length").flatMap({ Int64($0) }) {
+            guard length <= .max - file.size else { throw tooLarge(wanted) }
             if let size = wanted.size, file.size + length != size.bytes { throw wrongSize(wanted, file.size + length) }
             if file.size + length > most { throw tooLarge(wanted) }
         }

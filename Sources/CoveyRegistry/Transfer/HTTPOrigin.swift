@@ -10,7 +10,9 @@ struct HTTPOrigin: Hashable, Sendable, CustomStringConvertible {
     /// The origin of a URL; nil where it is not of http or https.
     init?(_ url: URL) {
         guard let scheme = url.scheme?.lowercased(), scheme == "http" || scheme == "https",
-            let host = url.host(percentEncoded: false)?.lowercased(), !host.isEmpty
+            let host = url.host(percentEncoded: false)?.lowercased(), !host.isEmpty,
+            // NIO traps on a larger port.
+            (1...65_535).contains(url.port ?? 80)
         else { return nil }
         self.scheme = scheme
         self.host = host

@@ -15,6 +15,8 @@ struct HTTPRequest: Sendable {
     /// Sent as the `Authorization` header to the first URL's origin alone, redirects included.
     var authorization: String?
     var body: [UInt8]?
+    /// The addresses that it and its redirects may connect to; nil is all.
+    var reach: AddressPolicy?
 }
 
 /// The head of an answer; its body is read from ``body``.
@@ -30,14 +32,22 @@ package final class HTTPSession: Sendable {
     let limits: TransferLimits
     private let proxies: ProxySettings
     private let configuration: HTTPClient.Configuration
-    /// A client has one proxy, and a redirect may need another. The key nil connects directly; nil after shutdown.
-    private let clients = Mutex<[ProxyServer?: HTTPClient]?>([:])
+    private let filter: AddressFilter
+    /// A client has one route, and a redirect may need another. Nil after shutdown.
+    private let clients = Mutex<[HTTPRoute: HTTPClient]?>([:])
 
     /// A session that trusts the system's roots and those in further PEM files.
     /// Errors: ``ErrorCode/invalid`` for a file that holds no certificate.
-    package init(
+    package convenience init(
         limits: TransferLimits = TransferLimits(), trusting files: [String] = [], proxies: ProxySettings = .environment
     ) throws(CoveyError) {
+        try self.init(limits: limits, trusting: files, proxies: proxies, filter: AddressFilter())
+    }
+
+    init(limits: TransferLimits, trusting files: [String], proxies: ProxySettings, filter: AddressFilter)
+        throws(CoveyError)
+    {
+        self.filter = filter
         self.proxies = proxies
         self.limits = limits
         var tls = TLSConfiguration.makeClientConfiguration()
@@ -76,25 +86,52 @@ package final class HTTPSession: Sendable {
 
     /// Ends all connections.
     package func shutdown() async throws {
-        let open: [ProxyServer?: HTTPClient] = clients.withLock { $0.take() } ?? [:]
+        let open: [HTTPRoute: HTTPClient] = clients.withLock { $0.take() } ?? [:]
         for client in open.values { try await client.shutdown() }
     }
 
-    private func client(through proxy: ProxyServer?) throws -> HTTPClient {
+    private func client(for route: HTTPRoute) throws -> HTTPClient {
         try clients.withLock { clients in
             guard let open = clients else { throw CancellationError() }
-            if let client = open[proxy] { return client }
+            if let client = open[route] { return client }
             var configuration = self.configuration
-            configuration.proxy = proxy?.configuration
+            switch route {
+            case .direct: break
+            case .proxy(let proxy): configuration.proxy = proxy.configuration
+            case .pinned(let host, let address):
+                // The client looks an IPv6 literal up with its brackets.
+                configuration.dnsOverride = [host: address.description, "[\(host)]": address.description]
+            }
             let client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
-            clients?[proxy] = client
+            clients?[route] = client
             return client
         }
     }
 
+    /// Sends one request, by the first permitted route that responds.
+    private func execute(_ head: HTTPClientRequest, at url: URL, through proxy: ProxyServer?, _ reach: AddressPolicy?)
+        async throws -> HTTPClientResponse
+    {
+        var routes: [HTTPRoute] = [proxy.map { .proxy($0) } ?? .direct]
+        if let reach { routes = try await filter.routes(to: url, through: proxy, reach, limit: limits.connect) }
+        var failure: any Error = CancellationError()
+        for route in routes {
+            do {
+                // The read timeout counts from each byte; this one is for a head that comes byte by byte.
+                let answer = try await client(for: route).execute(head, deadline: .distantFuture)
+                filter.prefer(route)
+                return answer
+            } catch {
+                failure = proxy?.failure(error, at: url) ?? TransferFailure.wrapping(error, at: url)
+                guard (failure as? TransferFailure)?.isTransient == true else { break }
+            }
+        }
+        throw failure
+    }
+
     /// Sends a request, follows redirects, and returns the head of the last answer.
     ///
-    /// Errors: ``TransferFailure``, ``CoveyError`` for a redirect that is not followed.
+    /// Errors: ``TransferFailure``, ``CoveyError`` for a redirect that is not followed or a forbidden address.
     func send(_ request: HTTPRequest) async throws -> HTTPAnswer {
         guard let first = HTTPOrigin(request.url) else {
             throw CoveyError(.invalid, "\(request.url.text) is not an HTTP or HTTPS URL")
@@ -112,13 +149,7 @@ package final class HTTPSession: Sendable {
             }
             if let body = request.body { head.body = .bytes(body) }
             let proxy = try proxies.proxy(for: HTTPOrigin(url) ?? first)
-            let answer: HTTPClientResponse
-            do {
-                // The read timeout counts from each byte; this one is for a head that comes byte by byte.
-                answer = try await client(through: proxy).execute(head, deadline: .distantFuture)
-            } catch {
-                throw proxy?.failure(error, at: url) ?? TransferFailure.wrapping(error, at: url)
-            }
+            let answer = try await execute(head, at: url, through: proxy, request.reach)
             guard [301, 302, 303, 307, 308].contains(answer.status.code) else {
                 return HTTPAnswer(
                     status: Int(answer.status.code), headers: answer.headers, url: url, body: answer.body)

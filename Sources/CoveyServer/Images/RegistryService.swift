@@ -84,7 +84,9 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
         let node = context.settings.node
         let (registry, plainHTTP) = (request.registry, request.plainHTTP)
         let credentials = RegistryCredentials(request.credentials)
-        try await context.gateway.checkLogin(on: node, registry: registry, plainHTTP: plainHTTP, credentials)
+        let reach = try await context.reach(in: try Tenant(named: request.tenant))
+        try await context.gateway.checkLogin(
+            on: node, registry: registry, plainHTTP: plainHTTP, reach: reach, credentials)
         return Covey_V1_CheckLoginResponse()
     }
 

@@ -266,9 +266,10 @@ package protocol NodeGateway: Sendable {
     /// Forgets them; idempotent.
     func forget(on node: NodeID, access token: String) async throws
 
-    /// Asks a registry whether it takes credentials. Errors: ``ErrorCode/unauthenticated``, ``ErrorCode/unavailable``.
+    /// Asks a registry whether it takes credentials. Errors: ``ErrorCode/unauthenticated``, ``ErrorCode/unavailable``,
+    /// ``ErrorCode/denied`` for an address outside `reach`.
     func checkLogin(
-        on node: NodeID, registry: String, plainHTTP: Bool, _ credentials: RegistryCredentials
+        on node: NodeID, registry: String, plainHTTP: Bool, reach: AddressPolicy?, _ credentials: RegistryCredentials
     ) async throws
 
     /// Waits until the node's firewall, ports and DNS reflect a generation of a VM or network.

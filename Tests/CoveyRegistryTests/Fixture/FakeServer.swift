@@ -31,10 +31,12 @@ final class FakeServer: Sendable {
         var counts: [String: Int] = [:]
         var seen: [Request] = []
         var open: Set<Int32> = []
+        var connections = 0
         var ended = false
     }
 
     let port: UInt16
+    private let lastByte: UInt8
     private let listener: Int32
     private let state: Shared
     private let handler: @Sendable (Request) -> Answer
@@ -44,12 +46,14 @@ final class FakeServer: Sendable {
         let value = Mutex(State())
     }
 
-    init(_ handler: @escaping @Sendable (Request) -> Answer) throws {
+    /// Listens on 127.0.0.`lastByte`.
+    init(lastByte: UInt8 = 1, _ handler: @escaping @Sendable (Request) -> Answer) throws {
+        self.lastByte = lastByte
         self.handler = handler
         let listener = try check("socket") { socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(O_CLOEXEC), 0) }
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
+        address.sin_addr.s_addr = (0x7F00_0000 | UInt32(lastByte)).bigEndian
         var size = socklen_t(MemoryLayout<sockaddr_in>.size)
         try withUnsafeMutablePointer(to: &address) {
             try $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
@@ -68,6 +72,7 @@ final class FakeServer: Sendable {
                 guard connection >= 0 else { return }
                 let ended = state.value.withLock { value in
                     value.open.insert(connection)
+                    value.connections += 1
                     return value.ended
                 }
                 if ended { return }
@@ -89,7 +94,10 @@ final class FakeServer: Sendable {
         close(listener)
     }
 
-    var host: String { "127.0.0.1:\(port)" }
+    var host: String { "127.0.0.\(lastByte):\(port)" }
+
+    /// How many connections it has accepted.
+    var connections: Int { state.value.withLock(\.connections) }
 
     /// What was asked, in order.
     var seen: [Request] { state.value.withLock(\.seen) }
