@@ -2,24 +2,50 @@ internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
 
-/// Tools that read what nobody vouches for: file systems and disk images that callers sent.
+/// What a tool that parses untrusted input can access.
 ///
-/// They run as nobody, without capabilities, with no-new-privileges and a bounded memory, and get their files as
-/// descriptors: whatever such a file makes them do, they reach no other file of the daemon.
+/// It runs as nobody with no-new-privileges and limited memory, in its own mount, PID, network and IPC namespaces. Apart
+/// from the paths given here it sees only the system's binaries and libraries. `CArchive/tool.c` sets this up.
+struct Sandbox: Sendable {
+    /// Host files and directories that it can read, by their paths in the sandbox.
+    var readable: [String: String] = [:]
+    /// The same for those that it can also write.
+    var writable: [String: String] = [:]
+    /// Whether it keeps `CAP_DAC_OVERRIDE`, its only capability, to access those paths whatever their owners and modes.
+    var ignoresModes = false
+
+    /// The exit code if the sandbox cannot be set up.
+    static let failureCode: Int32 = 125
+
+    /// Gives access to files and trees under their host paths, whatever their owners and modes.
+    static func sharing(reading: [String] = [], writing: [String] = []) -> Sandbox {
+        var sandbox = Sandbox(ignoresModes: true)
+        for path in reading { sandbox.readable[path] = path }
+        for path in writing { sandbox.writable[path] = path }
+        return sandbox
+    }
+
+    /// The command line that runs `command` in the sandbox.
+    func wrapping(_ command: [String]) throws -> [String] {
+        // Not /proc/self/exe, because env(1) executes it.
+        var line = ["/proc/\(try linkTarget("/proc/self"))/exe", "--internal-run-tool"]
+        if ignoresModes { line.append("--ignore-modes") }
+        for (flag, paths) in [("--read", readable), ("--write", writable)] {
+            for (target, source) in paths.sorted(by: { $0.key < $1.key }) { line += [flag, source, target] }
+        }
+        return line + ["--"] + command
+    }
+}
+
+/// Tools that read file systems and disk images that callers sent. They run in a ``Sandbox`` without any capability.
 extension Tool {
     static let e2fsck = Tool(name: "e2fsck", package: "e2fsprogs")
     static let qemuImage = Tool(name: "qemu-img", package: "qemu-utils")
-    private static let setpriv = Tool(name: "setpriv", package: "util-linux")
-    private static let prlimit = Tool(name: "prlimit", package: "util-linux")
     private static let ionice = Tool(name: "ionice", package: "util-linux")
     private static let nice = Tool(name: "nice", package: "coreutils")
-    /// Others know no descriptors above 9 by their numbers.
-    private static let shell = Tool(name: "bash", package: "bash")
-    private static let nobody = "65534"
-    private static let addressSpace = ByteCount.gibibytes(8)
 
     /// How a tool names the file with an index among those that it was given.
-    static func confinedPath(_ index: Int) -> String { "/dev/fd/\(3 + index)" }
+    static func confinedPath(_ index: Int) -> String { "/files/\(index)" }
 
     /// Runs the tool; its arguments name the files by ``confinedPath(_:)``, `reading` first.
     ///
@@ -27,48 +53,31 @@ extension Tool {
     ///   - reading: Files that it reads.
     ///   - writing: Files that it reads and writes.
     ///   - isIdle: Whether everybody else goes first.
-    /// - Throws: As ``run(_:in:environment:limit:outputLimit:onLine:)``.
+    /// - Throws: As ``run(_:in:environment:sandbox:launcher:limit:outputLimit:onLine:)``.
     @discardableResult
     func runConfined(
         _ arguments: [String], reading: [String], writing: [String] = [], isIdle: Bool = false, limit: Duration,
         outputLimit: Int = 1 << 20, environment: [String: String] = [:], pool: BlockingPool
     ) async throws -> Output {
-        let program = try path()
-        // A descriptor's path is opened anew with the tool's own rights; the folders above let nobody else in.
+        // Where the kernel takes no priority from us, it goes without.
+        let launcher = isIdle ? [try Tool.ionice.path(), "-t", "-c", "3", try Tool.nice.path(), "-n", "19"] : []
+        // The tool opens the files as nobody. On the host, their directories keep other users out.
         try await pool.run { @Sendable () throws in
             for file in reading { try check("chmod", file) { chmod(file, 0o644) } }
             for file in writing { try check("chmod", file) { chmod(file, 0o666) } }
         }
-        let files = reading + writing
-        var script = "set -e; "
-        for index in files.indices {
-            let way = index < reading.count ? "<" : "<>"
-            script += "exec \(3 + index)\(way)\"${\(index + 1)}\"; "
-        }
-        script += "shift \(files.count); exec \"$@\""
-        var command: [String] = []
-        if geteuid() == 0 {
-            command = [
-                try Tool.setpriv.path(), "--reuid=\(Tool.nobody)", "--regid=\(Tool.nobody)", "--clear-groups",
-                "--no-new-privs", "--inh-caps=-all", "--bounding-set=-all",
-            ]
-        }
-        // Where the kernel takes no priority from us, it goes without.
-        if isIdle { command += [try Tool.ionice.path(), "-t", "-c", "3", try Tool.nice.path(), "-n", "19"] }
-        command += [try Tool.prlimit.path(), "--as=\(Tool.addressSpace.bytes)", "--core=0", program] + arguments
+        var sandbox = Sandbox()
+        for (index, file) in reading.enumerated() { sandbox.readable[Tool.confinedPath(index)] = file }
+        for (index, file) in writing.enumerated() { sandbox.writable[Tool.confinedPath(reading.count + index)] = file }
         do {
-            let output = try await Tool.shell.run(
-                ["-c", script, name] + files + command, environment: environment, limit: limit, outputLimit: outputLimit
-            )
+            let output = try await run(
+                arguments, environment: environment, sandbox: sandbox, launcher: launcher, limit: limit,
+                outputLimit: outputLimit)
             try await restore(writing, pool)
             return output
         } catch {
             try await restore(writing, pool)
-            guard var failure = error as? CoveyError, failure.code == .failure || failure.code == .deadline else {
-                throw error
-            }
-            failure.message = "\(name)\(failure.message.dropFirst(Tool.shell.name.count))"
-            throw failure
+            throw error
         }
     }
 

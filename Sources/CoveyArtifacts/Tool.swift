@@ -47,14 +47,17 @@ struct Tool: Sendable {
     ///   - arguments: What follows the program's name.
     ///   - folder: Where it starts; nil is this process's folder.
     ///   - environment: Additional environment; of ours it sees the proxies only.
+    ///   - sandbox: What it can access; nil runs it with this process's privileges. It starts in `/` there.
+    ///   - launcher: The command that executes it, such as `nice`.
     ///   - limit: The deadline.
     ///   - outputLimit: The most bytes of standard output.
     ///   - onLine: Called with each line of standard error and standard output, for progress.
-    /// - Throws: ``ErrorCode/unavailable`` where it is not installed, ``ErrorCode/deadline``,
-    ///   ``ErrorCode/failure`` with its last lines where it fails.
+    /// - Throws: ``ErrorCode/unavailable`` where it is not installed or its sandbox fails,
+    ///   ``ErrorCode/deadline``, ``ErrorCode/failure`` with its last lines where it fails.
     @discardableResult
     func run(
-        _ arguments: [String], in folder: String? = nil, environment: [String: String] = [:], limit: Duration,
+        _ arguments: [String], in folder: String? = nil, environment: [String: String] = [:], sandbox: Sandbox? = nil,
+        launcher: [String] = [], limit: Duration,
         outputLimit: Int = 4 << 20, onLine: (@Sendable (String) -> Void)? = nil
     ) async throws -> Output {
         let program = try path()
@@ -62,7 +65,9 @@ struct Tool: Sendable {
             "PATH": Tool.folders.joined(separator: ":"), "LC_ALL": "C.UTF-8", "HOME": "/root",
             "DEBIAN_FRONTEND": "noninteractive",
         ]
-        for name in Tool.inherited {
+        // The sandbox has no mount table. Proxy URLs can contain passwords, so they stay outside.
+        if sandbox != nil { variables["EXT2FS_NO_MTAB_OK"] = "1" }
+        for name in sandbox == nil ? Tool.inherited : ["LD_LIBRARY_PATH"] {
             for spelling in [name, name.uppercased()] {
                 // apt reads only the lower-case names.
                 guard let value = getenv(spelling) ?? getenv(name.uppercased()),
@@ -79,12 +84,19 @@ struct Tool: Sendable {
         options.createSession = true
         options.teardownSequence = [.gracefulShutDown(toProcessGroup: true, allowedDurationToNextStep: .seconds(3))]
         // env(1) changes the folder: subprocess wants a FilePath for that.
-        let call = folder.map { ["--chdir=\($0)", program] + arguments } ?? arguments
+        let command = launcher + [program] + arguments
+        let call = (folder.map { ["--chdir=\($0)"] } ?? []) + (try sandbox?.wrapping(command) ?? command)
+        let isDirect = call.first == program
         let configuration = Configuration(
-            executable: .name(folder == nil ? name : "env"), arguments: Arguments(call),
+            executable: .name(isDirect ? name : "env"), arguments: Arguments(isDirect ? arguments : call),
             environment: .custom(variables), platformOptions: options)
         let (result, output) = try await Tool.bounded(by: limit, name) {
             try await Tool.execute(configuration, name: name, outputLimit: outputLimit, onLine: onLine)
+        }
+        if sandbox != nil, result == .exited(Sandbox.failureCode) {
+            throw CoveyError(
+                .unavailable, "\(name) cannot enter its sandbox: \(output.errorLines.joined(separator: "; "))",
+                remedy: "run the daemon as root, with CAP_SYS_ADMIN and CAP_SYS_CHROOT", retryable: false)
         }
         guard result.isSuccess else {
             throw CoveyError(

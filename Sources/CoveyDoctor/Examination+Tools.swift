@@ -29,8 +29,6 @@ extension Examination {
             ToolNeed(name: "debugfs", package: "e2fsprogs", purpose: "images"),
             ToolNeed(name: "depmod", package: "kmod", purpose: "kernel import"),
             ToolNeed(name: "unshare", package: "util-linux", purpose: "image build"),
-            ToolNeed(name: "setpriv", package: "util-linux", purpose: "image register"),
-            ToolNeed(name: "prlimit", package: "util-linux", purpose: "image register"),
             ToolNeed(name: "apt-get", package: "apt", state: .warning, purpose: "kernel import debian"),
             ToolNeed(name: "mmdebstrap", package: "mmdebstrap", state: .warning, purpose: "image build debian"),
             ToolNeed(name: "busybox", package: "busybox-static", state: .warning, purpose: "the busybox image"),

@@ -57,7 +57,7 @@ struct ImageArchive {
 
     private static func looksLikeImage(_ path: String, _ name: String, _ cancellation: Cancellation) throws -> Bool {
         let file = try openFile(path, [.readOnly, .noFollow])
-        let archive = try LayerArchive(descriptor: file.raw, name: name)
+        let archive = try LayerArchive(descriptor: file.raw, name: name, cancellation)
         var count = 0
         while let entry = try archive.next(attributeLimit: 1 << 16) {
             try cancellation.check()
@@ -77,7 +77,7 @@ struct ImageArchive {
     /// Takes all files in. Errors: ``ErrorCode/corrupt``, ``ErrorCode/exhausted``.
     mutating func read(_ path: String, _ cancellation: Cancellation, progress: (Int64) -> Void) throws {
         let file = try openFile(path, [.readOnly, .noFollow])
-        let archive = try LayerArchive(descriptor: file.raw, name: name)
+        let archive = try LayerArchive(descriptor: file.raw, name: name, cancellation)
         var left = settings.limits.download.bytes
         while let entry = try archive.next(attributeLimit: 1 << 16) {
             let path = ImageArchive.key(entry.path)

@@ -34,7 +34,7 @@ private final class PaperHost {
         try write("/proc/self/mountinfo", Self.mounts)
         try write("/sys/fs/cgroup/cgroup.controllers", "cpuset cpu io memory pids\n")
         for program in [
-            "e2fsck", "debugfs", "depmod", "unshare", "setpriv", "prlimit", "apt-get", "mmdebstrap", "busybox",
+            "e2fsck", "debugfs", "depmod", "unshare", "apt-get", "mmdebstrap", "busybox",
         ] {
             try write("/usr/bin/\(program)", "", mode: 0o755)
         }
@@ -192,8 +192,7 @@ private struct Case: CustomTestStringConvertible, Sendable {
             },
         ]
         + [
-            ("qemu-img", "qemu-utils", true), ("e2fsck", "e2fsprogs", true), ("setpriv", "util-linux", true),
-            ("prlimit", "util-linux", true),
+            ("qemu-img", "qemu-utils", true), ("e2fsck", "e2fsprogs", true),
             ("mke2fs", "e2fsprogs", true), ("debugfs", "e2fsprogs", true), ("depmod", "kmod", true),
             ("unshare", "util-linux", true), ("apt-get", "apt", false), ("mmdebstrap", "mmdebstrap", false),
             ("busybox", "busybox-static", false), ("nft", "nftables", true), ("etcd", "etcd-server", true),

@@ -102,7 +102,8 @@ struct Ext4Builder {
         _ = try tool.path()
         try await pool.run { @Sendable () throws in
             try removeFile(target)
-            try writeFileAtomically(settings, Array(Ext4Builder.configuration.utf8))
+            try openFile(target, [.writeOnly, .create, .exclusive], mode: 0o644).close()
+            try writeFileAtomically(settings, Array(Ext4Builder.configuration.utf8), mode: 0o644)
         }
         let groups = (size.bytes + Ext4Builder.groupSize - 1) / Ext4Builder.groupSize
         let inodes = readOnly ? inodes : max(inodes, groups * Ext4Builder.inodesPerGroup)
@@ -118,7 +119,7 @@ struct Ext4Builder {
             try await tool.run(
                 arguments,
                 environment: ["MKE2FS_CONFIG": settings, "E2FSPROGS_FAKE_TIME": "1"],
-                limit: .seconds(600))
+                sandbox: .sharing(reading: [folder, settings], writing: [target]), limit: .seconds(600))
             try await pool.run { @Sendable () throws in try removeFile(settings) }
         } catch {
             throw FreeSpace.explain(error, in: parentFolder(target), doing: "creating a disk image")
@@ -141,7 +142,8 @@ struct Ext4Builder {
             try writeFileAtomically(script, lines)
         }
         try await Tool.debugfs.run(
-            ["-w", "-f", script, target], environment: ["E2FSPROGS_FAKE_TIME": "1"], limit: .seconds(600),
+            ["-w", "-f", script, target], environment: ["E2FSPROGS_FAKE_TIME": "1"],
+            sandbox: .sharing(reading: [script], writing: [target]), limit: .seconds(600),
             outputLimit: 1 << 30)
         try await pool.run { @Sendable () throws in try removeFile(script) }
     }
@@ -154,7 +156,8 @@ struct Ext4Builder {
         }
         try await pool.run { @Sendable () throws in try writeFileAtomically(script, Array(lines.joined().utf8)) }
         try await Tool.debugfs.run(
-            ["-w", "-f", script, target], environment: ["E2FSPROGS_FAKE_TIME": "1"], limit: .seconds(60))
+            ["-w", "-f", script, target], environment: ["E2FSPROGS_FAKE_TIME": "1"],
+            sandbox: .sharing(reading: [script], writing: [target]), limit: .seconds(60))
         try await pool.run { @Sendable () throws in try removeFile(script) }
     }
 }

@@ -64,7 +64,7 @@ extension ImageStore {
         let kernel = "\(staging)/\(ImageStore.kernelName)"
         try await pool.run { cancellation in
             let file = try openFile(path, .readOnly)
-            let archive = try Archive(descriptor: file.raw, .tar, subject: name)
+            let archive = try Archive(descriptor: file.raw, .tar, subject: name, cancellation)
             var count = 0
             while let entry = try archive.next() {
                 count += 1

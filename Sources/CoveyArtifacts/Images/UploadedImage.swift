@@ -208,7 +208,7 @@ struct UploadedImage {
         let raw = "\(staging)/unpacked.raw"
         let isArchive = try await pool.run { cancellation in
             let packed = try openFile(file, .readOnly)
-            let archive = try Archive(descriptor: packed.raw, .raw, subject: name)
+            let archive = try Archive(descriptor: packed.raw, .raw, subject: name, cancellation)
             guard try archive.next() != nil else { throw CoveyError(.corrupt, "\(name) is empty") }
             var writer: SparseCopy.Writer?
             var head: [UInt8] = []

@@ -114,7 +114,7 @@ enum KernelFile {
             return digest.text()
         }
         do {
-            let archive = try Archive(bytes: image.payload, .raw, subject: "the payload")
+            let archive = try Archive(bytes: image.payload, .raw, subject: "the payload", cancellation)
             guard try archive.next() != nil else { throw damaged(nil) }
             try archive.content(limit: unpackedLimit, take)
         } catch let error as CoveyError where error.code == .corrupt {

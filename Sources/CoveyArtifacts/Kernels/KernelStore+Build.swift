@@ -57,6 +57,7 @@ extension KernelStore {
         _ manifest: KernelManifest, in folder: String, staging: String, agent: GuestAgent
     ) async throws -> KernelManifest {
         let tools = "\(folder)/\(manifest.tools.name)"
+        let dump = "\(staging)/dump"
         try await pool.run { _ in
             guard try Digest.file(tools, Cancellation()) == manifest.tools.digest else {
                 throw CoveyError(
@@ -64,11 +65,19 @@ extension KernelStore {
                     remedy: "remove the kernel and import it again")
             }
             try makeFolder("\(staging)/root/tools", mode: 0o755)
+            try makeFolder(dump)
         }
-        try await Tool.debugfs.run(["-R", "rdump /modules root", tools], in: staging, limit: .seconds(120))
-        // A tools disk without them says so on standard error alone.
-        try await Tool.debugfs.run(["-R", "rdump /ssh root", tools], in: staging, limit: .seconds(120))
-        try await pool.run { _ in
+        let sandbox = Sandbox(readable: ["/disk": tools], writable: ["/dump": dump], ignoresModes: true)
+        // If the disk lacks a directory, debugfs says so on standard error alone.
+        let names = ["modules", "ssh"]
+        for name in names {
+            try await Tool.debugfs.run(["-R", "rdump /\(name) /dump", "/disk"], sandbox: sandbox, limit: .seconds(120))
+        }
+        try await pool.run { cancellation in
+            // The copy belongs to root, and has no links that could lead out of it.
+            let source = ModuleSource(modules: dump, kernel: nil, subject: "the tools disk", cancellation: cancellation)
+            for name in names { try source.copy("\(dump)/\(name)", to: "\(staging)/root/\(name)") }
+            try removeTree(dump)
             try ShellPrograms(folder: "\(staging)/root").settle()
         }
         let changed = try await derive(manifest, in: staging, agent: agent)
@@ -131,18 +140,31 @@ extension KernelStore {
     private func letMachinesRead(_ path: String) throws(SystemError) { try check("chmod", path) { chmod(path, 0o644) } }
 
     /// Lets depmod write the indexes that the initramfs and the guest's modprobe need.
+    ///
+    /// depmod cannot write to the module tree. It works in a directory of links to it, and only regular index files are
+    /// taken from there.
     private func index(_ release: String, in staging: String) async throws {
-        // A kmod looks for modules in the one or the other.
-        let base = "\(staging)/base"
+        let tree = "\(staging)/root/modules/\(release)"
+        let work = "\(staging)/indexes"
         try await pool.run { _ in
-            for folder in ["lib", "usr/lib"] {
-                try makeFolder("\(base)/\(folder)")
-                let link = "\(base)/\(folder)/modules"
-                try check("symlink", link) { symlink("\(staging)/root/modules", link) }
+            try makeFolder(work, mode: 0o755)
+            for name in try listFolder(tree) {
+                try check("symlink", name) { symlink("/tree/\(name)", "\(work)/\(name)") }
             }
         }
-        try await Tool.depmod.run(["-b", base, release], limit: .seconds(120))
-        try await pool.run { _ in try removeTree(base) }
+        // A kmod looks for modules in the one or the other.
+        let places = ["/base/lib/modules/\(release)": work, "/base/usr/lib/modules/\(release)": work]
+        try await Tool.depmod.run(
+            ["-b", "/base", release], sandbox: Sandbox(readable: ["/tree": tree], writable: places, ignoresModes: true),
+            limit: .seconds(120))
+        try await pool.run { _ in
+            for name in try listFolder(work) where name.hasPrefix("modules.") {
+                guard try FileFacts("\(work)/\(name)").kind == .file else { continue }
+                let index = try openFile("\(tree)/\(name)", [.writeOnly, .create, .truncate, .noFollow], mode: 0o644)
+                try writeAll(index.raw, try readFile("\(work)/\(name)"))
+            }
+            try removeTree(work)
+        }
     }
 
     /// Makes initramfs and tools disk from `root/` in the staging folder, and removes that.

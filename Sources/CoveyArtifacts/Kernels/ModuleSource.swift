@@ -14,13 +14,14 @@ struct ModuleSource {
     private static let fileLimit = 512 << 20
     private static let totalLimit: Int64 = 4 << 30
     private static let countLimit = 100_000
+    private static let packageLimit = 16
     /// The folders of a tree of modules.
     private static let tops: Set = ["kernel", "updates", "extra", "weak-updates"]
 
     /// Unpacks a Debian package: `boot/vmlinuz-*` to ``kernel``, `lib/modules` to ``modules``. Blocks.
     func unpackPackage(_ path: String) throws {
         let file = try openFile(path, .readOnly)
-        let package = try Archive(descriptor: file.raw, .debian, subject: subject)
+        let package = try Archive(descriptor: file.raw, .debian, subject: subject, cancellation)
         while let member = try package.next() {
             guard member.path.hasPrefix("data.tar") else { continue }
             try unpack(try Archive(entryOf: package, .tar, subject: subject))
@@ -33,7 +34,7 @@ struct ModuleSource {
     /// Unpacks an archive: Debian packages in it, or `boot/vmlinuz-*` and `lib/modules` themselves. Blocks.
     func unpackCollection(_ path: String) throws {
         let file = try openFile(path, .readOnly)
-        try unpack(try Archive(descriptor: file.raw, .tar, subject: subject))
+        try unpack(try Archive(descriptor: file.raw, .tar, subject: subject, cancellation), hasPackages: true)
         try requireKernel("contains no kernel: neither a linux-image package nor boot/vmlinuz")
     }
 
@@ -62,19 +63,30 @@ struct ModuleSource {
                 candidates.first { fileExists($0) } ?? path, to: "\(modules)/\(release)", total: &total)
         } else {
             let file = try openFile(path, .readOnly)
-            try unpack(try Archive(descriptor: file.raw, .tar, subject: subject), release: release)
+            try unpack(try Archive(descriptor: file.raw, .tar, subject: subject, cancellation), release: release)
         }
     }
 
-    /// - Parameter release: Whose modules the archive may hold from its top; nil where it has none there.
-    private func unpack(_ archive: Archive, release: String? = nil) throws {
+    /// Copies the regular files and directories below `source`, if that is a directory and not a link. Blocks.
+    func copy(_ source: String, to target: String) throws {
+        guard fileExists(source), try FileFacts(source).kind == .folder else { return }
         var total: Int64 = 0
-        var count = 0
+        try copyTree(source, to: target, total: &total)
+    }
+
+    /// - Parameters:
+    ///   - release: Whose modules the archive may hold from its top; nil where it has none there.
+    ///   - hasPackages: Whether packages in it are unpacked. Those in a package never are: each level takes processes.
+    private func unpack(_ archive: Archive, release: String? = nil, hasPackages: Bool = false) throws {
+        var total: Int64 = 0
+        var (count, packages) = (0, 0)
         while let entry = try archive.next() {
             try cancellation.check()
             count += 1
             guard count <= ModuleSource.countLimit else { throw tooLarge() }
-            if entry.kind == .file, entry.path.hasSuffix(".deb"), kernel != nil {
+            if entry.kind == .file, entry.path.hasSuffix(".deb"), hasPackages {
+                packages += 1
+                guard packages <= ModuleSource.packageLimit else { throw tooLarge() }
                 let name = entry.path.split(separator: "/").last.map { String($0) } ?? subject
                 try unpackInner(archive, name)
                 continue
@@ -96,7 +108,8 @@ struct ModuleSource {
 
     /// Where an entry goes; nil for what is not wanted.
     private func target(of entry: Archive.Entry, release: String?) throws -> String? {
-        let parts = entry.path.split(separator: "/").filter { $0 != "." }
+        // Split by bytes: a slash followed by a combining mark is a different Character.
+        let parts = entry.path.utf8.split(separator: UInt8(ascii: "/")).map { Substring($0) }.filter { $0 != "." }
         guard !parts.contains("..") else {
             throw CoveyError(.corrupt, "\(subject) contains a path that escapes the archive")
         }

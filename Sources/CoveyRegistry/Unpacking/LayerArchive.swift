@@ -1,12 +1,12 @@
-internal import CArchive
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import Crypto
 internal import Glibc
 
-/// A layer's entries, read from its front: tar, plain or compressed by gzip or zstd. Belongs to one thread.
+/// A layer's entries, read from its front: tar, plain or compressed by gzip, zstd or xz. Belongs to one thread.
 ///
-/// libarchive would run programs for other filters: only these are tried.
+/// One unprivileged process decompresses and another parses the tar. The bytes between them are hashed here.
 final class LayerArchive {
     /// What an entry is.
     enum Kind: Hashable, Sendable {
@@ -30,194 +30,110 @@ final class LayerArchive {
         var attributes: [(name: [CChar], value: [UInt8])]
     }
 
-    private static let end: Int32 = 1
-    private static let warning: Int32 = -20
-    private static let block = 1 << 17
-    private static let record = 512
-    private static let largestTrailer = 64 << 20
-
-    private let archive: OpaquePointer
-    private let stream: OpaquePointer
+    private let descriptor: Int32
     private let name: String
-    private var streamed = 0
-    private var hash: SHA256?
-    private var padding: UnsafeMutableRawBufferPointer?
+    private let stream: TarStream
+    private let reader: ArchiveReader
 
     /// Reads a file from its descriptor's position; the descriptor must outlive the archive.
-    /// `hashes` enables ``finishDigest(_:)``.
-    init(descriptor: Int32, name: String, hashes: Bool = false) throws {
-        hash = hashes ? SHA256() : nil
-        guard let stream = archive_read_new() else { throw CoveyError(.exhausted, "not enough memory to read \(name)") }
-        guard let archive = archive_read_new() else {
-            archive_read_free(stream)
-            throw CoveyError(.exhausted, "not enough memory to read \(name)")
-        }
-        self.archive = archive
-        self.stream = stream
+    /// `hashes` enables ``finishDigest()``.
+    init(descriptor: Int32, name: String, hashes: Bool = false, _ cancellation: Cancellation) throws {
+        let damaged = { (why: String) in corruptLayer(name, "cannot be read: \(why)") }
+        // xz is for archives of root file systems; no layer uses it.
+        let file = try ArchiveReader(
+            .descriptor(descriptor), [.gzip, .zstd, .xz, .raw, .empty], cancellation: cancellation, damaged: damaged)
+        let stream = TarStream(file, hashes: hashes)
+        reader = try ArchiveReader(.pieces(stream.next), [.tar], cancellation: cancellation, damaged: damaged)
+        self.descriptor = descriptor
         self.name = name
-        for status in [
-            archive_read_support_filter_gzip(stream), archive_read_support_filter_zstd(stream),
-            // No layer's, but a root file system's archive may be.
-            archive_read_support_filter_xz(stream),
-            archive_read_support_format_raw(stream), archive_read_support_format_empty(stream),
-            archive_read_support_format_tar(archive),
-        ] where status != 0 {
-            throw CoveyError(
-                .unsupported, "this libarchive was built without gzip or zstd",
-                remedy: "run: apt-get install libarchive13")
-        }
-        try require(archive_read_open_fd(stream, descriptor, LayerArchive.block))
+        self.stream = stream
         // A stream within a stream within a stream is how a bomb of a few bytes is made.
-        guard archive_filter_count(stream) <= 2 else {
-            throw CoveyError(
-                .corrupt, "\(name) is compressed more than once",
-                remedy: "do not use this image, or contact its publisher")
-        }
-        var entry: OpaquePointer?
-        let first = archive_read_next_header(stream, &entry)
-        if first != LayerArchive.end { try require(first) }
-        try require(
-            archive_read_open(
-                archive, Unmanaged.passUnretained(self).toOpaque(), nil,
-                { _, client, buffer in
-                    guard let client, let buffer else { return -1 }
-                    return Unmanaged<LayerArchive>.fromOpaque(client).takeUnretainedValue().read(buffer)
-                }, nil))
-    }
-
-    deinit {
-        archive_read_free(archive)
-        archive_read_free(stream)
-        padding?.deallocate()
-    }
-
-    /// Gives libarchive the next bytes of the tar, and behind their end what a tar ends with: some tools leave it out,
-    /// and docker takes their layers.
-    private func read(_ buffer: UnsafeMutablePointer<UnsafeRawPointer?>) -> Int {
-        var size = 0
-        var offset: Int64 = 0
-        if padding != nil { return 0 }
-        var status: Int32 = 0
-        repeat { status = archive_read_data_block(stream, buffer, &size, &offset) } while status == 0 && size == 0
-        if status == 0 || (status == LayerArchive.warning && size > 0) {
-            streamed += size
-            hash?.update(bufferPointer: UnsafeRawBufferPointer(start: buffer.pointee, count: size))
-            return size
-        }
-        guard status == LayerArchive.end else { return -1 }
-        let missing = (LayerArchive.record - streamed % LayerArchive.record) % LayerArchive.record
-        let zeros = UnsafeMutableRawBufferPointer.allocate(byteCount: missing + 2 * LayerArchive.record, alignment: 16)
-        zeros.initializeMemory(as: UInt8.self, repeating: 0)
-        padding = zeros
-        buffer.pointee = UnsafeRawPointer(zeros.baseAddress)
-        return zeros.count
+        guard try file.next()?.filters ?? 0 <= 1 else { throw corruptLayer(name, "is compressed more than once") }
     }
 
     /// Reads what follows the last entry, and returns the digest of the uncompressed stream; nil without `hashes`.
     ///
     /// Errors: ``ErrorCode/corrupt``.
-    func finishDigest(_ cancellation: Cancellation) throws -> ContentDigest? {
-        let limit = streamed + LayerArchive.largestTrailer
-        var buffer: UnsafeRawPointer?
-        while padding == nil {
-            try cancellation.check()
-            guard read(&buffer) >= 0 else { throw corrupt("cannot be read completely") }
-            guard streamed <= limit else { throw corrupt("has too much data after its last entry") }
+    func finishDigest() throws -> ContentDigest? {
+        let limit = stream.count + (64 << 20)
+        while try stream.next() != nil {
+            guard stream.count <= limit else { throw corruptLayer(name, "has too much data after its last entry") }
         }
-        return hash.flatMap { ContentDigest(hex: hexadecimal($0.finalize())) }
+        return stream.hash.flatMap { ContentDigest(hex: hexadecimal($0.finalize())) }
     }
 
     /// Bytes of the file that have been read.
-    var consumed: Int64 { archive_filter_bytes(stream, -1) }
+    var consumed: Int64 { Int64(max(0, lseek(descriptor, 0, SEEK_CUR))) }
 
     /// The next entry; nil at the end. Errors: ``ErrorCode/corrupt``.
     func next(attributeLimit: Int) throws -> Entry? {
-        var pointer: OpaquePointer?
-        let status = archive_read_next_header(archive, &pointer)
-        if status == LayerArchive.end { return nil }
-        try require(status)
-        guard let entry = pointer, let path = bytes(archive_entry_pathname(entry)) else {
-            throw corrupt("has an entry without a name")
-        }
+        guard let entry = try reader.next(attributeLimit: attributeLimit) else { return nil }
         return Entry(
-            path: path, kind: try kind(entry), mode: UInt32(archive_entry_perm(entry)) & 0o7777,
-            user: try identity(archive_entry_uid(entry)), group: try identity(archive_entry_gid(entry)),
-            size: archive_entry_size(entry),
-            modified: (Int(archive_entry_mtime(entry)), Int(archive_entry_mtime_nsec(entry))),
-            attributes: try attributes(entry, limit: attributeLimit))
+            path: entry.path, kind: try kind(entry), mode: entry.mode, user: try identity(entry.user),
+            group: try identity(entry.group), size: entry.size, modified: entry.modified,
+            attributes: entry.attributes.map { ($0.name.cString, $0.value) })
     }
 
     /// Gives the current entry's content to `body`, piece by piece with its offset; what is between them are holes.
     func content(_ body: (_ offset: Int64, UnsafeRawBufferPointer) throws -> Void) throws {
-        while true {
-            var pointer: UnsafeRawPointer?
-            var size = 0
-            var offset: Int64 = 0
-            let status = archive_read_data_block(archive, &pointer, &size, &offset)
-            if status == LayerArchive.end { return }
-            try require(status)
-            guard size > 0 else { continue }
-            try body(offset, UnsafeRawBufferPointer(start: pointer, count: size))
-        }
+        while let piece = try reader.data() { try body(piece.offset, piece.bytes) }
     }
 
-    private func kind(_ entry: OpaquePointer) throws -> Kind {
-        if let target = bytes(archive_entry_hardlink(entry)) { return .hardLink(to: target) }
-        let type = UInt32(archive_entry_filetype(entry))
-        switch type {
+    private func kind(_ entry: ArchiveReader.Entry) throws -> Kind {
+        if entry.isHardLink { return .hardLink(to: entry.link) }
+        switch entry.type {
         case 0o100000: return .file
         case 0o040000: return .folder
         case 0o120000:
-            guard let target = bytes(archive_entry_symlink(entry)), !target.isEmpty else {
-                throw corrupt("has a symbolic link without a target")
-            }
-            return .symbolicLink(to: target)
-        case 0o060000, 0o020000:
-            return .device(
-                isBlock: type == 0o060000, major: UInt32(truncatingIfNeeded: archive_entry_rdevmajor(entry)),
-                minor: UInt32(truncatingIfNeeded: archive_entry_rdevminor(entry)))
+            guard !entry.link.isEmpty else { throw corruptLayer(name, "has a symbolic link without a target") }
+            return .symbolicLink(to: entry.link)
+        case 0o060000, 0o020000: return .device(isBlock: entry.type == 0o060000, major: entry.major, minor: entry.minor)
         case 0o010000: return .pipe
-        case let other: throw corrupt("has an entry of unknown type \(String(other, radix: 8))")
-        }
-    }
-
-    private func attributes(_ entry: OpaquePointer, limit: Int) throws -> [(name: [CChar], value: [UInt8])] {
-        guard archive_entry_xattr_reset(entry) > 0 else { return [] }
-        var list: [(name: [CChar], value: [UInt8])] = []
-        var total = 0
-        while true {
-            var name: UnsafePointer<CChar>?
-            var value: UnsafeRawPointer?
-            var size = 0
-            guard archive_entry_xattr_next(entry, &name, &value, &size) == 0 else { return list }
-            guard let text = bytes(name) else { continue }
-            total += text.count + size
-            guard total <= limit else {
-                throw corrupt("has more than \(limit) bytes of extended attributes on one file")
-            }
-            list.append((text.cString, value.map { Array(UnsafeRawBufferPointer(start: $0, count: size)) } ?? []))
+        case let other: throw corruptLayer(name, "has an entry of unknown type \(String(other, radix: 8))")
         }
     }
 
     private func identity(_ number: Int64) throws -> UInt32 {
         guard let value = UInt32(exactly: number), value != .max else {
-            throw corrupt("has an invalid owner \(number)")
+            throw corruptLayer(name, "has an invalid owner \(number)")
         }
         return value
     }
+}
 
-    private func bytes(_ text: UnsafePointer<CChar>?) -> [UInt8]? {
-        text.map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) }
+/// A layer's uncompressed bytes, followed by a tar's end marker: some tools omit it, and Docker accepts their layers.
+private final class TarStream {
+    private static let record = 512
+
+    private let file: ArchiveReader
+    private var padding: UnsafeMutableRawBufferPointer?
+    /// The number and the hash of the layer's bytes so far, without the added marker.
+    private(set) var count = 0
+    private(set) var hash: SHA256?
+
+    init(_ file: ArchiveReader, hashes: Bool) {
+        self.file = file
+        hash = hashes ? SHA256() : nil
     }
 
-    private func require(_ status: Int32) throws {
-        if status == 0 || status == LayerArchive.warning { return }
-        let failed = archive_errno(stream) != 0 ? stream : archive
-        let text = archive_error_string(failed).map { String(cString: $0) }
-        throw corrupt("cannot be read" + (text.map { ": \($0)" } ?? ""))
-    }
+    deinit { padding?.deallocate() }
 
-    private func corrupt(_ why: String) -> CoveyError {
-        CoveyError(.corrupt, "\(name) \(why)", remedy: "do not use this image, or contact its publisher")
+    /// The next piece, valid until the next call; nil at the end.
+    func next() throws -> UnsafeRawBufferPointer? {
+        guard padding == nil else { return nil }
+        if let bytes = try file.data()?.bytes {
+            count += bytes.count
+            hash?.update(bufferPointer: bytes)
+            return bytes
+        }
+        let missing = (Self.record - count % Self.record) % Self.record
+        let zeros = UnsafeMutableRawBufferPointer.allocate(byteCount: missing + 2 * Self.record, alignment: 16)
+        zeros.initializeMemory(as: UInt8.self, repeating: 0)
+        padding = zeros
+        return UnsafeRawBufferPointer(zeros)
     }
+}
+
+private func corruptLayer(_ name: String, _ why: String) -> CoveyError {
+    CoveyError(.corrupt, "\(name) \(why)", remedy: "do not use this image, or contact its publisher")
 }

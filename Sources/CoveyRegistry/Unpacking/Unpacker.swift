@@ -33,7 +33,7 @@ final class Unpacker {
         let file = try openFile(path, [.readOnly, .noFollow])
         _ = posix_fadvise(file.raw, 0, 0, POSIX_FADV_SEQUENTIAL)
         do {
-            let archive = try LayerArchive(descriptor: file.raw, name: name, hashes: diffID != nil)
+            let archive = try LayerArchive(descriptor: file.raw, name: name, hashes: diffID != nil, cancellation)
             tree.beginLayer()
             var count = 0
             while let entry = try archive.next(attributeLimit: limits.attributes) {
@@ -44,7 +44,7 @@ final class Unpacker {
                 try apply(entry, archive, name, cancellation) { progress(archive.consumed) }
                 if count % Unpacker.stride == 0 { progress(archive.consumed) }
             }
-            if let diffID, try archive.finishDigest(cancellation) != diffID {
+            if let diffID, try archive.finishDigest() != diffID {
                 throw corrupt(name, "does not match its diff_id \(diffID) in the image's configuration")
             }
             try tree.endLayer()
