@@ -147,7 +147,7 @@ struct TarExtensions {
 
     private static func time(_ value: ArraySlice<UInt8>) throws -> (Int64, Int64) {
         let parts = value.split(separator: UInt8(ascii: "."), maxSplits: 1).map { String(decoding: $0, as: UTF8.self) }
-        guard let seconds = parts.first.flatMap({ Int64($0) }), abs(seconds) < 1 << 54 else {
+        guard let seconds = parts.first.flatMap({ Int64($0) }), seconds.magnitude < 1 << 54 else {
             throw CoveyError(.invalid, "the archive has an invalid timestamp")
         }
         guard parts.count == 2, seconds >= 0 else { return (seconds, 0) }
