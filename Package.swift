@@ -219,7 +219,7 @@ let beside: [Target] = [
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
     tests("CoveySharesTests", ["CoveyShares", "CoveyVMM", "CoveyModel", "CoveySystem"]),
-    tests("CoveyArchiveTests", ["CoveyArchive", "CoveySystem", "CoveyModel", subprocess]),
+    tests("CoveyArchiveTests", ["CoveyArchive", "CoveySystem", "CoveyModel", "CoveyTesting", subprocess]),
     tests("CoveyStoreTests", ["CoveyStore", "CoveyTesting", "CoveyModel"]),
     tests(
         "CoveySQLiteStoreTests",

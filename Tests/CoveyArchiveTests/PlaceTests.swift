@@ -163,37 +163,4 @@ struct PlaceTests {
             }
         }
     }
-
-    @Test("what no archive says is refused without a trap, whatever byte is wrong")
-    func fuzz() throws {
-        let scratch = try Scratch()
-        try scratch.file("tree/a", "some text")
-        let file = try openFile("\(scratch.path)/tree/holes", [.readWrite, .create])
-        try check("ftruncate") { ftruncate(file.raw, 1 << 20) }
-        try check("pwrite") { pwrite(file.raw, "data", 4, 4096) }
-        try pack("\(scratch.path)/tree", into: "\(scratch.path)/a.tar")
-        let whole = try readFile("\(scratch.path)/a.tar")
-        var generator = SystemRandomNumberGenerator()
-        var refused = 0
-        for _ in 0..<400 {
-            var bytes = whole
-            for _ in 0..<4 { bytes[Int.random(in: 0..<bytes.count, using: &generator)] = .random(in: 0...255) }
-            // A right sum, so that the wrong byte is what is looked at.
-            for start in stride(from: 0, to: bytes.count, by: 512) where bytes[start + 257] == 0x75 {
-                for index in 148..<156 { bytes[start + index] = 32 }
-                let sum = bytes[start..<(start + 512)].reduce(0) { $0 + Int($1) }
-                let text = String(sum, radix: 8)
-                let digits = Array((String(repeating: "0", count: 6 - text.count) + text).utf8) + [0]
-                bytes.replaceSubrange((start + 148)..<(start + 155), with: digits)
-            }
-            try writeFileAtomically("\(scratch.path)/bad.tar", bytes)
-            do {
-                try unpack("\(scratch.path)/bad.tar", to: "\(scratch.path)/bad")
-            } catch is CoveyError {
-                refused += 1
-            }
-            try removeTree("\(scratch.path)/bad")
-        }
-        #expect(refused > 0)
-    }
 }

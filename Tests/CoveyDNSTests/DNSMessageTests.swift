@@ -15,7 +15,7 @@ func bytes(_ hex: String) -> [UInt8] {
     return stride(from: 0, to: digits.count - 1, by: 2).map { UInt8(digits[$0] * 16 + digits[$0 + 1]) }
 }
 
-@Suite(.timeLimit(.minutes(10))) struct DNSMessageTests {
+@Suite(.timeLimit(.minutes(Fuzzer.minutes))) struct DNSMessageTests {
     /// What dig 9.18 sends for `web.vm A`, with its cookie taken out.
     private let question = bytes(
         "8a2f 0120 0001 0000 0000 0001 03 776562 02 766d 00 0001 0001 00 0029 04d0 0000 0000 0000")
@@ -121,9 +121,8 @@ func bytes(_ hex: String) -> [UInt8] {
         #expect(!shorter.isTruncated && shorter.answers.count == 40 && shorter.additionals.isEmpty)
     }
 
-    @Test("no bytes crash the reader, and what it reads is read again from what it writes", arguments: 0..<8)
-    func fuzz(_ seed: UInt64) throws {
-        var random = SeededGenerator(seed: seed)
+    @Test("no bytes crash the reader, and what it reads is read again from what it writes")
+    func messageFuzz() throws {
         var message = try DNSMessage(decoding: question).response()
         message.answers = [
             DNSRecord(try name("web.vm"), .cname, timeToLive: 1, .name(try name("a.b.c.example"))),
@@ -131,25 +130,11 @@ func bytes(_ hex: String) -> [UInt8] {
             DNSRecord(try name("web.vm"), .mx, timeToLive: 1, .other([0, 1] + (try name("mail.vm").wire))),
             DNSRecord(try name("web.vm"), .txt, timeToLive: 1, .other(Array(4...20))),
         ]
-        let good = message.encoded()
         var readable = 0
-        for round in 0..<4000 {
-            var bytes = good
-            if round % 4 == 0 {
-                bytes = (0..<Int.random(in: 0...96, using: &random)).map { _ in
-                    UInt8.random(in: 0...255, using: &random)
-                }
-            } else {
-                for _ in 0..<Int.random(in: 1...4, using: &random) {
-                    bytes[Int.random(in: 0..<bytes.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
-                }
-                if round % 4 == 1 { bytes.removeLast(Int.random(in: 0..<bytes.count, using: &random)) }
-            }
-            guard let read = try? DNSMessage(decoding: bytes) else { continue }
+        for input in Fuzzer([message.encoded(), question], rounds: 15_000) {
+            guard let read = try? DNSMessage(decoding: input.bytes) else { continue }
             readable += 1
-            let written = read.encoded()
-            let again = try DNSMessage(decoding: written)
-            #expect(again == read, "seed \(seed), round \(round)")
+            #expect(try DNSMessage(decoding: read.encoded()) == read, "\(input)")
         }
         #expect(readable > 100)
     }

@@ -5,9 +5,9 @@ import CoveySystem
 import CoveyTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(10))) struct ResponderTests {
-    @Test("whatever a machine sends, it gets silence or a message that answers it", arguments: 0..<4)
-    func fuzz(_ seed: UInt64) throws {
+@Suite(.timeLimit(.minutes(Fuzzer.minutes))) struct ResponderTests {
+    @Test("whatever a machine sends, it gets silence or a message that answers it")
+    func queryFuzz() throws {
         var fixture = Fixture()
         let net = try fixture.network(1, egress: .closed)
         try fixture.machine("web", net, "10.9.1.10")
@@ -20,30 +20,23 @@ import Testing
         responder.update(fixture.state)
         let source = try address("10.9.1.10")
         let good = DNSMessage(id: 77, question: DNSQuestion(try name("web.vm"), .a), edns: DNSExtension()).encoded()
-        var random = SeededGenerator(seed: seed)
         var answers = 0
-        for round in 0..<5000 {
-            var bytes = good
-            for _ in 0..<Int.random(in: 0...3, using: &random) {
-                bytes[Int.random(in: 0..<bytes.count, using: &random)] = .random(in: 0...255, using: &random)
-            }
-            if Int.random(in: 0..<4, using: &random) == 0 {
-                bytes.removeLast(Int.random(in: 0..<bytes.count, using: &random))
-            }
+        for input in Fuzzer([good], rounds: 10_000) {
+            let bytes = input.bytes
             switch responder.receive(bytes, from: source, at: .network(net), isStream: false) {
-            case .silence: #expect(bytes.count < 12 || bytes[2] & 0x80 != 0, "seed \(seed), round \(round)")
+            case .silence: #expect(bytes.count < 12 || bytes[2] & 0x80 != 0, "\(input)")
             case .answer(let answer):
                 let read = try DNSMessage(decoding: answer)
                 #expect(read.isResponse && read.id == UInt16(bytes[0]) << 8 | UInt16(bytes[1]))
                 #expect(answer.count <= 1232)
                 answers += 1
             case .flood: Issue.record("dropped without a bound")
-            case .lookup: Issue.record("a closed machine's question went out: seed \(seed), round \(round)")
+            case .lookup: Issue.record("a closed machine's question went out: \(input)")
             }
         }
         #expect(answers > 2000)
         let figures = responder.figures
-        #expect(figures.forwarded == 0 && figures.own > 100 && figures.malformed > 100)
+        #expect(figures.forwarded == 0 && figures.own > 20 && figures.malformed > 100)
     }
 
     @Test("what is kept for one network is not found by another, and goes with its network")

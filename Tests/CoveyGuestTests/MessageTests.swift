@@ -1,8 +1,9 @@
 import CoveyGuestProtocol
 import CoveyModel
+import CoveyTesting
 import Testing
 
-@Suite(.timeLimit(.minutes(10))) struct MessageTests {
+@Suite(.timeLimit(.minutes(Fuzzer.minutes))) struct MessageTests {
     static let program = Program(
         arguments: ["sh", "-c", "é"], environment: ["B": "2", "A": ""], workingDirectory: "/w", user: "u:g",
         terminal: true, standardInput: true)
@@ -214,35 +215,33 @@ import Testing
         }
     }
 
-    @Test("no bytes make a decoder crash", arguments: 0..<20)
-    func fuzz(_ seed: Int) {
-        var seeded = Seeded(state: UInt64(seed))
-        let whole =
-            MessageTests.requests.map { $0.encoded(number: 1) } + MessageTests.replies.map(\.encoded)
-            + [MessageTests.hello.encoded]
-        for _ in 0..<2000 {
-            var bytes = whole[Int.random(in: 0..<whole.count, using: &seeded)]
-            switch Int.random(in: 0..<4, using: &seeded) {
-            case 0: bytes = seeded.bytes(Int.random(in: 0..<200, using: &seeded))
-            case 1: bytes = Array(bytes.prefix(Int.random(in: 0...bytes.count, using: &seeded)))
-            case 2:
-                for _ in 0...Int.random(in: 0..<4, using: &seeded) {
-                    bytes[Int.random(in: 0..<bytes.count, using: &seeded)] = .random(in: .min ... .max, using: &seeded)
-                }
-            case _: bytes.insert(contentsOf: seeded.bytes(3), at: Int.random(in: 0...bytes.count, using: &seeded))
-            }
+    @Test("no bytes crash a decoder, and what a guest's message decodes to can be encoded and decoded again")
+    func messageFuzz() throws {
+        let events: [GuestEvent] = [.ready, .notReady("why"), .poweringOff(reason: "done"), .outOfMemory("killed")]
+        var corpus = MessageTests.requests.map { $0.encoded(number: 1) } + MessageTests.replies.map(\.encoded)
+        corpus += [MessageTests.hello.encoded] + events.map(\.encoded)
+        for input in Fuzzer(corpus, rounds: 15_000) {
+            let bytes = input.bytes
             _ = try? GuestRequest.decode(bytes)
-            _ = try? GuestReply.decode(bytes)
-            _ = try? GuestHello.decode(bytes)
-            _ = try? GuestEvent.decode(bytes)
-            _ = try? GuestExitMessage.decode(bytes)
             _ = try? GuestErrorMessage.decode(bytes)
+            if let reply = try? GuestReply.decode(bytes) {
+                #expect(try GuestReply.decode(reply.encoded).number == reply.number, "\(input)")
+            }
+            if let hello = try? GuestHello.decode(bytes) {
+                #expect(try GuestHello.decode(hello.encoded) == hello, "\(input)")
+            }
+            if let event = try? GuestEvent.decode(bytes) {
+                #expect(try GuestEvent.decode(event.encoded) != nil, "\(input)")
+            }
+            if let exit = try? GuestExitMessage.decode(bytes) {
+                #expect(try GuestExitMessage.decode(exit.encoded) == exit, "\(input)")
+            }
         }
     }
 
-    @Test("no stream makes a side crash, or hold more than a frame", arguments: 0..<20)
-    func fuzzStreams(_ seed: Int) throws {
-        var seeded = Seeded(state: UInt64(seed) + 100)
+    @Test("no stream makes a side crash, or hold more than a frame")
+    func streamFuzz() throws {
+        var seeded = Seeded(state: 100)
         var host = HostSideSession(session: 5)
         var good = host.opening
         for request in MessageTests.requests { good += try host.request(request).bytes }
@@ -253,27 +252,20 @@ import Testing
         var answers = guest.hello(MessageTests.hello)
         for reply in MessageTests.replies { answers += guest.reply(reply) }
         answers += guest.output(channel: 1, .standardOutput, offset: 0, [1, 2, 3])
-        for _ in 0..<60 {
-            var reader = GuestFrameReader()
-            var side = GuestSideSession()
+        var reader = GuestFrameReader()
+        var side = GuestSideSession()
+        for input in Fuzzer([good, answers], rounds: 3000) {
+            side.receive(input.bytes)
+            while side.next() != nil {}
+            reader.append(input.bytes)
+            while reader.next() != nil {}
+            #expect(reader.held <= Frame.longestPayload + Frame.headerLength + SessionMarker.bytes.count, "\(input)")
+            // A fault ends the host's session, so each input gets a new one.
             var other = HostSideSession(session: 5)
-            for _ in 0..<10 {
-                var piece = Bool.random(using: &seeded) ? good : seeded.bytes(500)
-                if Bool.random(using: &seeded) {
-                    piece[Int.random(in: 0..<piece.count, using: &seeded)] ^=
-                        1 << UInt8.random(in: 0..<8, using: &seeded)
-                }
-                piece = Array(piece.prefix(Int.random(in: 0...piece.count, using: &seeded)))
-                side.receive(piece)
-                while side.next() != nil {}
-                reader.append(piece)
-                while reader.next() != nil {}
-                #expect(reader.held <= Frame.longestPayload + Frame.headerLength + SessionMarker.bytes.count)
-                var answer = answers
-                answer[Int.random(in: 0..<answer.count, using: &seeded)] ^= 1 << UInt8.random(in: 0..<8, using: &seeded)
-                other.receive(Array(answer.prefix(Int.random(in: 0...answer.count, using: &seeded))))
-                do { while try other.next() != nil {} } catch { other = HostSideSession(session: 5) }
-            }
+            other.receive(input.bytes)
+            var messages = 0
+            while (try? other.next()) != nil { messages += 1 }
+            #expect(messages <= input.bytes.count / Frame.headerLength, "\(input)")
         }
     }
 }

@@ -9,7 +9,7 @@ import Testing
 
 @testable import CoveyNode
 
-@Suite("Snapshots as files", .timeLimit(.minutes(10))) struct SnapshotFileTests {
+@Suite("Snapshots as files", .timeLimit(.minutes(Fuzzer.minutes))) struct SnapshotFileTests {
     private static let text = "what its disk holds"
 
     /// Exports a snapshot of a machine that ran, and removes both. Returns the file's path.
@@ -115,6 +115,38 @@ import Testing
             #expect(error?.remedy != nil)
             #expect(try await rig.repositories.snapshots.list().items.isEmpty)
             #expect(try await rig.leftovers().isEmpty)
+        }
+    }
+
+    @Test("a mutated file gives the original content or an error, and only the expected files")
+    func fileFuzz() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let path = try await exported(rig)
+            let (folder, names) = ("\(rig.folder)/fuzz", SnapshotArchive.files(hasMemory: true))
+            let machine = MachineSource(machine: Rig.ids.next(VirtualMachine.self), name: "web")
+            let (id, node) = (Rig.ids.next(Snapshot.self), rig.node)
+            try await BlockingPool().run { cancellation in
+                for input in Fuzzer([try readFile(path)], rounds: 400) {
+                    try makeFolder("\(folder)/files")
+                    let file = try openFile("\(folder)/input", [.writeOnly, .create])
+                    try writeAll(file.raw, input.withTarChecksums)
+                    do {
+                        let snapshot = try SnapshotArchive.manifest(of: "\(folder)/input").arrival(
+                            id, name: nil, tenant: .standard, of: machine, on: node)
+                        #expect(snapshot.metadata.id == id && snapshot.status.node == node, "\(input)")
+                        try SnapshotArchive.unpack("\(folder)/input", names, into: "\(folder)/files", cancellation)
+                        #expect(try readText("\(folder)/files/disk") == Self.text, "\(input)")
+                    } catch let error as CoveyError {
+                        #expect(
+                            [.corrupt, .invalid, .unsupported, .exhausted].contains(error.code), "\(input): \(error)")
+                        #expect(!input.isOriginal, "\(error)")
+                    }
+                    #expect(try Set(listFolder("\(folder)/files")).isSubset(of: names), "\(input)")
+                    #expect(try listFolder(folder) == ["files", "input"], "\(input)")
+                    try removeTree(folder)
+                }
+            }
         }
     }
 
