@@ -47,7 +47,7 @@ def flood(_: None, rounds: int, programs: str) -> list[Figure]:
 
     def p99() -> float:
         times = bench(programs, "remote", "latencies", *place, "a", "500")["read"]
-        return statistics.quantiles(milliseconds(times), n=100)[-1]
+        return float(statistics.quantiles(milliseconds(times), n=100)[-1])
 
     quiet, flooded = [], []
     with serving(programs) as place:

@@ -30,7 +30,7 @@ struct TenantSteps {
             cp "$2" "$1/covey"; chmod 755 "$1/covey"
             "$3" in "$1" switch sh -ec 'ip address add 192.0.2.9/24 dev switch; ip address add 10.77.0.1/32 dev switch'
             "$3" in "$1" switch busybox httpd -p 80 -h "$1/image/www"; echo office > "$1/image/www/index.html"
-            for node in a b c; do "$3" in "$1" $node ip route add 10.0.0.0/8 via 192.0.2.9; done
+            for node in a b c; do "$3" in "$1" $node ip route add default via 192.0.2.9; done
             """
         try await runScript(
             office, cluster.directory, cluster.programs.covey, "\(Programs.checkout)/scripts/local-cluster")
@@ -66,7 +66,7 @@ struct TenantSteps {
             done
             """
         let reached = try await remote(red, [c], "exec", "red", "sh", "-c", probe).lines
-        try #require(reached == ["red", "office", "refused", "refused", "unknown", "unknown", "unknown"])
+        #expect(reached == ["red", "office", "refused", "refused", "unknown", "unknown", "unknown"])
         try await c.succeed("tenant", "set", "red", "--allow", "10.77.0.1")
         try await eventually("the office is reached, and still no other tenant", within: .seconds(90)) {
             try await remote(red, [c], "exec", "red", "sh", "-c", probe).lines.dropFirst(2).prefix(2) == [
@@ -90,6 +90,7 @@ struct TenantSteps {
 
         try await a.succeed("rm", "-f", "--tenant", "red", "red", "idle")
         #expect(try await remote(tokens[1], [a], "rm", "-f", "blue").code == 0)
+        for host in cluster.hosts { _ = try await host.shell("ip route delete default") }
         let log = try await c.succeed("audit", "ls", "--tenant", "blue").lines.joined(separator: "\n")
         #expect(log.contains("token:blue/ci") && log.contains("192.0.2.9:"), "\(log)")
     }
