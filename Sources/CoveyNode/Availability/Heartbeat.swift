@@ -6,6 +6,21 @@ internal import Synchronization
 
 /// Moves the guard's fence deadline forward for as long as the store confirms this node's epoch.
 package final class Heartbeat: Sendable {
+    /// Starts the tasks that do not inherit the caller's executor. A simulation replaces it.
+    package struct Scheduling: Sendable {
+        typealias Commit = @Sendable () async throws -> Fencing.Beat?
+
+        /// Runs the last heartbeat, after the cancellation; nil is the global executor.
+        var executor: (any TaskExecutor)?
+        /// Abandons a commit after a time.
+        var limit: @Sendable (Duration, @escaping Commit) async throws -> Fencing.Beat? = { limit, commit in
+            try await withDeadline(limit, "a heartbeat", operation: commit)
+        }
+
+        /// Uses the global executor and real time.
+        package init() {}
+    }
+
     /// How long HA VMs outlive a daemon that was stopped in order.
     package static let restartHold = Duration.seconds(120)
 
@@ -16,19 +31,21 @@ package final class Heartbeat: Sendable {
     private let timeout: Duration
     private let clock: NodeClock
     private let logger: Logger
+    private let scheduling: Scheduling
     private let lease: Mutex<FenceLease>
     private let deadline = Mutex(Duration.zero)
 
     /// - Parameter clock: Its uptime must be the guard's clock.
     package init(
         _ node: NodeID, fencing: Fencing, timeout: Duration, clock: NodeClock, logger: Logger,
-        fence: @escaping @Sendable (FenceChange) async throws -> Void
+        scheduling: Scheduling = Scheduling(), fence: @escaping @Sendable (FenceChange) async throws -> Void
     ) {
         self.node = node
         self.fencing = fencing
         self.timeout = timeout
         self.clock = clock
         self.logger = logger
+        self.scheduling = scheduling
         self.fence = fence
         lease = Mutex(FenceLease(timeout: timeout))
     }
@@ -55,7 +72,9 @@ package final class Heartbeat: Sendable {
             }
         } catch {
             let end = clock.now().advanced(by: Self.restartHold)
-            _ = await Task { [holdEnd] in try await send(until: max(holdEnd ?? end, end)) }.result
+            _ = await Task(executorPreference: scheduling.executor) { [self, holdEnd] in
+                try await send(until: max(holdEnd ?? end, end))
+            }.result
             throw error
         }
         logger.warning("this node's epoch has changed: it was fenced or removed, or the store was restored")
@@ -70,7 +89,7 @@ package final class Heartbeat: Sendable {
             deadline.withLock { $0 = min($0, attempt.deadline) }
             try await fence(.shorten(until: attempt.deadline))
         }
-        let beat = try await withDeadline(timeout / 3, "a heartbeat") { [fencing, node] in
+        let beat = try await scheduling.limit(timeout / 3) { [fencing, node] in
             try await fencing.beat(node, declaring: attempt.terms)
         }
         guard let beat else { return nil }
