@@ -163,8 +163,10 @@ package struct MachinePlanner: Sendable {
                 spec.isHighlyAvailable
                 && (end == .vmmDied || end == .startFailed && status.restarts < RestartPolicy.unhealthyLimit)
             if mayBeFenced || spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts) {
-                let due = (status.endedAt ?? now).advanced(by: backoff.delay(attempt: status.restarts))
-                return due > now ? .wait(until: due) : .start(.policy)
+                let endedAt = status.endedAt ?? now
+                let due = endedAt.advanced(by: backoff.delay(attempt: status.restarts))
+                // An end in the future means that the clock was set back, which must not lengthen the back-off.
+                return endedAt <= now && now < due ? .wait(until: due) : .start(.policy)
             }
             // A start that cannot go on with what is kept leaves it.
             guard status.suspended == nil else { return .nothing }
