@@ -102,7 +102,8 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.resync() }
             if services.host.peers != nil {
                 let health = NodeHealthReporter(
-                    node: node, nodes: repositories.nodes, memoryLeft: services.host.memoryLeft)
+                    node: node, nodes: repositories.nodes, fencing: repositories.fencing,
+                    memoryLeft: services.host.memoryLeft)
                 group.addTask { try await health.run() }
                 group.addTask { try await self.incoming.run() }
             }

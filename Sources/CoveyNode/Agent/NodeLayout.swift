@@ -62,6 +62,8 @@ package struct NodeLayout: Hashable, Sendable {
     func leftJournal() -> String { "\(machines)/\(NodeLayout.leftPrefix)\(UInt64.random(in: .min ... .max))" }
     /// How the names of such journals begin.
     static let leftPrefix = ".left-"
+    /// A cluster node's ``NodeHealth/LastEpoch``.
+    var lastEpoch: String { "\(run)/epoch.json" }
     /// The sockets of runs.
     package var runs: String { "\(run)/vm" }
     /// The sockets of one run. It takes the tail of the id: socket paths end at 107 bytes.

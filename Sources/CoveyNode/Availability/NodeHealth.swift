@@ -2,6 +2,13 @@ internal import CoveyModel
 
 /// Decides whether a node should take new VMs. It has no clock and does no I/O; instants are monotonic.
 struct NodeHealth: Sendable {
+    /// What one daemon leaves for the next, because a fenced daemon restarts.
+    struct LastEpoch: Codable, Sendable {
+        var epoch: String
+        /// When a daemon last started with another epoch than the one before it, since the host's boot.
+        var changedAt: Duration?
+    }
+
     private static let (leastDisk, leastMemory) = (ByteCount.gibibytes(1), ByteCount.mebibytes(64))
     /// So many different VMs must fail to start in a row, since one may be at fault itself.
     private static let failingStarts = 5
@@ -22,6 +29,17 @@ struct NodeHealth: Sendable {
 
     /// The other nodes have taken this one for silent.
     mutating func noteLapse(at now: Duration) { lapses = lapses.suffix(1) + [now] }
+
+    /// Notes the epoch that the daemon has started with. Two fencings count as two lapses.
+    ///
+    /// - Parameter sinceBoot: The same instant as `now`, on the clock that all processes of the host share.
+    mutating func noteEpoch(_ epoch: String, after last: LastEpoch?, sinceBoot: Duration, at now: Duration) -> LastEpoch
+    {
+        guard let last else { return LastEpoch(epoch: epoch) }
+        guard last.epoch != epoch else { return last }
+        if let earlier = last.changedAt, earlier <= sinceBoot { lapses = [now - (sinceBoot - earlier), now] }
+        return LastEpoch(epoch: epoch, changedAt: sinceBoot)
+    }
 
     /// Why the node takes no new VMs; nil if it does. Pressure ends only at twice the amount at which it began.
     mutating func trouble(disk: ByteCount, memory: ByteCount?, at now: Duration) -> (reason: String, message: String)? {

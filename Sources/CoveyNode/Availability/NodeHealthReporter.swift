@@ -1,6 +1,7 @@
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
+internal import FoundationEssentials
 internal import Glibc
 internal import Logging
 internal import Synchronization
@@ -9,10 +10,15 @@ internal import Synchronization
 struct NodeHealthReporter: Sendable {
     let node: NodeContext
     let nodes: Nodes
+    let fencing: Fencing
     let memoryLeft: @Sendable () throws -> ByteCount?
 
     /// Runs until it is cancelled.
     func run() async throws {
+        do { try await recallFencings() } catch {
+            try Task.checkCancellation()
+            node.logger.warning("cannot record the node's epoch", metadata: ["error": "\(error)"])
+        }
         var stored: String?
         while true {
             do { stored = try await report(unless: stored) } catch {
@@ -20,6 +26,18 @@ struct NodeHealthReporter: Sendable {
                 node.logger.debug("cannot report the node's health", metadata: ["error": "\(error)"])
             }
             try await node.clock.sleep(.seconds(2))
+        }
+    }
+
+    private func recallFencings() async throws {
+        guard let epoch = try await node.overOutages({ try await fencing.beat(node.id) })?.epoch else { return }
+        try await node.pool.run { [path = node.layout.lastEpoch] in
+            // It is only a hint, so a missing or damaged file starts the count again.
+            let last = try? JSONDecoder().decode(NodeHealth.LastEpoch.self, from: Data(try readFile(path)))
+            let next = node.health.withLock {
+                $0.noteEpoch(epoch, after: last, sinceBoot: bootTime(), at: node.clock.uptime())
+            }
+            try writeFileAtomically(path, Array(try JSONEncoder().encode(next)))
         }
     }
 
