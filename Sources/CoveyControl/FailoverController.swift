@@ -77,10 +77,8 @@ package struct FailoverController: Sendable {
 
     private func failOver(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
         do {
-            let replica = try replica(of: machine)
-            let (demand, view) = try await repositories.moves.demand(
-                of: machine, for: replica, in: try await repositories.placements.view(from: node))
-            if replica == nil, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
+            let (demand, view) = try await FailoverDemands(repositories: repositories).demand(
+                of: machine, after: mark, in: try await repositories.placements.view(from: node))
             var scheduler = Scheduler(view)
             switch scheduler.schedule(demand) {
             case .place(let target): _ = try await repositories.moves.failOver(machine, to: target, after: mark)
@@ -90,33 +88,6 @@ package struct FailoverController: Sendable {
             }
         } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
             try await block(machine, error)
-        }
-    }
-
-    /// The node that must get a VM because it has its data; nil if the VM starts from its image.
-    private func replica(of machine: VirtualMachine) throws -> NodeID? {
-        guard machine.spec.replicationInterval != nil else { return nil }
-        guard let replica = machine.status.replica, Set(machine.spec.volumeIDs).isSubset(of: replica.volumes) else {
-            throw CoveyError(.conflict, "it has no complete replica yet")
-        }
-        return replica.node
-    }
-
-    /// Errors: ``ErrorCode/conflict`` if the VM's image or kernel can be neither fetched nor rebuilt.
-    private func checkArtifacts(of machine: VirtualMachine, in view: ClusterView) async throws {
-        let present = Set(view.members.filter(\.isPresent).map(\.node.metadata.id))
-        if machine.status.standby.map(present.contains) == true { return }
-        func check(_ what: String, isRepeatable: Bool, owner: NodeID?) throws {
-            guard !isRepeatable, let owner, !present.contains(owner) else { return }
-            throw CoveyError(.conflict, "no other node is known to have its \(what)")
-        }
-        if let id = machine.spec.imageID {
-            let image = try await repositories.images.get(id)
-            try check("image", isRepeatable: image.spec.isRepeatable, owner: image.status.node)
-        }
-        if let id = machine.spec.kernelID {
-            let kernel = try await repositories.kernels.get(id)
-            try check("kernel", isRepeatable: kernel.spec.isRepeatable, owner: kernel.status.node)
         }
     }
 
@@ -135,7 +106,7 @@ package struct FailoverController: Sendable {
 
     private func reportBrake(_ silent: Int, of members: [Node]) async throws {
         let message =
-            "\(silent) of \(members.count) nodes are silent, so none is fenced for \(FailoverPlanner.brake.text); "
+            "\(silent) of \(members.count) nodes are silent, so no VM fails over for \(FailoverPlanner.brake.text); "
             + "covey node rm --force confirms that a host is off"
         try await repositories.events.tell(
             Happening(.failover, message, detail: "brake"),

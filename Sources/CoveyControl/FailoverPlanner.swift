@@ -25,7 +25,7 @@ package struct FailoverPlanner: Sendable {
         package var fence: NodeID?
         /// The nodes whose HA VMs are certainly dead.
         package var evacuate: [NodeID] = []
-        /// Whether so many nodes are silent that none is fenced yet.
+        /// Whether so many nodes are silent that none is fenced or evacuated yet.
         package var isBraking = false
         /// When time alone changes the plan.
         package var wake: Duration?
@@ -52,6 +52,7 @@ package struct FailoverPlanner: Sendable {
 
     private var firstSeen: [Sighting: Duration] = [:]
     private var brakingSince: Duration?
+    private var brakeEnded: Duration?
     private var lastFence: Duration?
 
     /// A planner that has seen nothing.
@@ -60,7 +61,9 @@ package struct FailoverPlanner: Sendable {
     /// - Parameter now: A monotonic instant after the suspects were read.
     package mutating func plan(_ suspects: [Suspect], silent: Int, of nodes: Int, at now: Duration) -> Plan {
         var (plan, seen) = (Plan(), [Sighting: Duration]())
-        brakingSince = silent >= 3 && silent * 2 > nodes ? brakingSince ?? now : nil
+        let isMassFailure = silent >= 3 && silent * 2 > nodes
+        if brakingSince != nil, !isMassFailure { brakeEnded = now }
+        brakingSince = isMassFailure ? brakingSince ?? now : nil
         for suspect in suspects {
             func since(_ revision: Int64) -> Duration {
                 let sighting = Sighting(node: suspect.node, revision: revision)
@@ -69,12 +72,19 @@ package struct FailoverPlanner: Sendable {
             }
             let terms = suspect.terms.value
             let holdEnd = since(suspect.terms.revision) + terms.hold * Self.drift
+            if suspect.mark?.isConfirmed == true {
+                plan.evacuate.append(suspect.node)
+                continue
+            }
+            // Nodes neither fall silent nor return together. So the brake also holds for one that was fenced just before
+            // it applied, and the last ones get their timeout to return.
+            let isBraking = brakingSince.map { !plan.hasPassed($0 + Self.brake, at: now) } ?? false
+            let mayAct = !isBraking && (brakeEnded.map { plan.hasPassed($0 + terms.timeout, at: now) } ?? true)
+            if isBraking { plan.isBraking = true }
             if let mark = suspect.mark {
                 let dead = max(since(mark.revision) + terms.timeout * Self.drift, holdEnd) + Self.killLimit * Self.drift
-                if mark.isConfirmed || plan.hasPassed(dead, at: now) { plan.evacuate.append(suspect.node) }
-            } else if let brakingSince, !plan.hasPassed(brakingSince + Self.brake, at: now) {
-                plan.isBraking = true
-            } else if plan.hasPassed(max(holdEnd, lastFence.map { $0 + Self.spacing } ?? now), at: now) {
+                if mayAct, plan.hasPassed(dead, at: now) { plan.evacuate.append(suspect.node) }
+            } else if mayAct, plan.hasPassed(max(holdEnd, lastFence.map { $0 + Self.spacing } ?? now), at: now) {
                 (plan.fence, lastFence) = (suspect.node, now)
             }
         }

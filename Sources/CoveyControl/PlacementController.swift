@@ -50,17 +50,24 @@ package struct PlacementController: Sendable {
         for record in queue.setAside { logger.error("record quarantined", metadata: ["key": "\(record.key)"]) }
         let waiting = try await UnboundMachines(repositories: repositories, now: now()).settle(queue.items)
         guard !waiting.isEmpty else { return (queue.revision, false) }
-        let view = try await placements.view(from: node)
+        var view = try await placements.view(from: node)
         var demands: [Demand] = []
         for machine in queue.items where waiting[machine.metadata.id] != nil {
             try await attempt(machine) { demands.append(try await placements.demand(of: machine, in: view)) }
+        }
+        // A preempted VM must not get back the capacity that it has freed for a failover.
+        if waiting.values.contains(where: { $0.status.node != nil }) {
+            let failovers = try await FailoverDemands(repositories: repositories).all(in: view)
+            demands += failovers.demands.filter { waiting[$0.reservation.machine] == nil }
+            view = failovers.view
         }
         var scheduler = Scheduler(view)
         var bindings: [NodeID: [VirtualMachine]] = [:]
         var postponed: [(machine: VirtualMachine, decision: Decision, reasons: [NodeVerdict])] = []
         for demand in Scheduler.ordered(demands) {
+            let decision = scheduler.schedule(demand)
             guard let machine = waiting[demand.reservation.machine] else { continue }
-            switch scheduler.schedule(demand) {
+            switch decision {
             case .place(let node): bindings[node, default: []].append(machine)
             case .wait: postponed.append((machine, .wait, scheduler.explain(demand)))
             case .preempt(let node, let victims): postponed.append((machine, .preempt(node, victims: victims), []))
@@ -108,7 +115,7 @@ package struct PlacementController: Sendable {
     private func requeueFromSilentNodes(besides handled: Set<NodeID>) async throws -> Set<NodeID> {
         let present = try await repositories.nodes.present().union([node])
         let silent = Set(try await repositories.nodes.list().items.map(\.metadata.id)).subtracting(present)
-        for node in silent.subtracting(handled) {
+        for node in silent.subtracting(handled).sorted() {
             for machine in try await repositories.machines.list(node: node).items where machine.status.phase == .pending
             {
                 try await attempt(machine) { _ = try await placements.unbind(machine) }

@@ -1,0 +1,63 @@
+internal import CoveyModel
+internal import CoveyScheduler
+internal import CoveyStore
+
+/// What the VMs of fenced nodes ask of the other nodes.
+struct FailoverDemands {
+    let repositories: Repositories
+
+    /// A VM's demand, and the cluster without it. Errors: ``ErrorCode/conflict`` if no other node has what it needs.
+    func demand(
+        of machine: VirtualMachine, after mark: Fencing.Mark, in view: ClusterView
+    ) async throws -> (demand: Demand, view: ClusterView) {
+        let replica = try replica(of: machine)
+        if replica == nil, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
+        return try await repositories.moves.demand(of: machine, for: replica, in: view)
+    }
+
+    /// The demands of all VMs that can fail over, and the cluster without those VMs.
+    func all(in view: ClusterView) async throws -> (demands: [Demand], view: ClusterView) {
+        var (demands, view) = ([Demand](), view)
+        for (node, mark) in try await repositories.fencing.marks().sorted(by: { $0.key < $1.key }) {
+            for machine in try await repositories.moves.stranded(on: node, isConfirmed: mark.isConfirmed) {
+                do {
+                    let found = try await demand(of: machine, after: mark, in: view)
+                    var scheduler = Scheduler(found.view)
+                    guard scheduler.schedule(found.demand) != .wait else { continue }
+                    demands.append(found.demand)
+                    view = found.view
+                } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
+                    // The failover controller reports why it is blocked.
+                }
+            }
+        }
+        return (demands, view)
+    }
+
+    /// The node that must get a VM because it has its data; nil if the VM starts from its image.
+    private func replica(of machine: VirtualMachine) throws -> NodeID? {
+        guard machine.spec.replicationInterval != nil else { return nil }
+        guard let replica = machine.status.replica, Set(machine.spec.volumeIDs).isSubset(of: replica.volumes) else {
+            throw CoveyError(.conflict, "it has no complete replica yet")
+        }
+        return replica.node
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if the VM's image or kernel can be neither fetched nor rebuilt.
+    private func checkArtifacts(of machine: VirtualMachine, in view: ClusterView) async throws {
+        let present = Set(view.members.filter(\.isPresent).map(\.node.metadata.id))
+        if machine.status.standby.map(present.contains) == true { return }
+        func check(_ what: String, isRepeatable: Bool, owner: NodeID?) throws {
+            guard !isRepeatable, let owner, !present.contains(owner) else { return }
+            throw CoveyError(.conflict, "no other node is known to have its \(what)")
+        }
+        if let id = machine.spec.imageID {
+            let image = try await repositories.images.get(id)
+            try check("image", isRepeatable: image.spec.isRepeatable, owner: image.status.node)
+        }
+        if let id = machine.spec.kernelID {
+            let kernel = try await repositories.kernels.get(id)
+            try check("kernel", isRepeatable: kernel.spec.isRepeatable, owner: kernel.status.node)
+        }
+    }
+}
