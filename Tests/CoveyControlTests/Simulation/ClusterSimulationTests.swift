@@ -18,7 +18,7 @@ import Testing
             counts.merge(simulation.counts, uniquingKeysWith: +)
         }
         print("simulated: \(counts.sorted { $0.key < $1.key })")
-        for what in ["migrated", "taken over", "failover", "preempted", "deleted"] {
+        for what in ["migrated", "taken over", "failover", "preempted", "deleted", "compacted watch"] {
             #expect(counts[what] != nil, "\(what)")
         }
     }

@@ -50,6 +50,9 @@ struct FailoverSimulation {
         var frozenUntil = 0
         var downUntil = 0
         var slowUntil = 0
+        /// Nothing runs on it, and its uptime keeps counting.
+        var suspendedUntil = 0
+        var wallClockOffset: Int64 = 0
     }
 
     private static let (tick, timeout) = (Duration.milliseconds(250), Duration.seconds(12))
@@ -102,19 +105,22 @@ struct FailoverSimulation {
         for late in abandoned where late.beat.commitAt == now { _ = commit(late.beat, of: late.node, at: late.epoch) }
         abandoned.removeAll { $0.beat.commitAt <= now }
         for node in hosts.indices {
-            enforce(node)
+            if now >= hosts[node].suspendedUntil { enforce(node) }
+            if now == hosts[node].suspendedUntil { try checkResumed(node) }
             if hosts[node].daemon?.beat?.commitAt == now, let daemon = hosts[node].daemon, let beat = daemon.beat {
                 let holdsEpoch = commit(beat, of: node, at: daemon.epoch)
                 hosts[node].daemon?.beat?.holdsEpoch = holdsEpoch
             }
-            if now >= max(hosts[node].frozenUntil, hosts[node].downUntil) { try runDaemon(node) }
+            if now >= max(hosts[node].frozenUntil, hosts[node].downUntil, hosts[node].suspendedUntil) {
+                try runDaemon(node)
+            }
         }
         if now >= storeDownUntil { control(now % 2) }
     }
 
     private mutating func injectFault() {
         let (node, until) = (pick(0...hosts.count - 1), now + pick(1...45) * Self.second)
-        switch pick(0...9) {
+        switch pick(0...11) {
         case 0: hosts[node].cutUntil = until
         case 1: hosts[node].frozenUntil = now + pick(1...(chance(0.5) ? 10 : 45)) * Self.second
         case 2: hosts[node].slowUntil = until
@@ -125,6 +131,8 @@ struct FailoverSimulation {
         case 5: if chance(0.3) { storeDownUntil = now + pick(1...20) * Self.second }
         case 6: controllers[pick(0...1)] = FailoverPlanner()
         case 7: if chance(0.2) { clusterHold = chance(0.6) ? Timestamp(milliseconds: Int64(until) * 250) : nil }
+        case 8: hosts[node].suspendedUntil = until
+        case 9: hosts[node].wallClockOffset = Int64(pick(-3600...3600)) * (chance(0.5) ? 1000 : 10)
         default:
             // A lease is only a hint: it may end while its node is well, and about to stall.
             records[node].presentUntil = 0
@@ -164,6 +172,14 @@ struct FailoverSimulation {
                 hosts[node].running[vm] = now + pick(1...6)
             }
         }
+    }
+
+    /// After a suspend, the guard's first check must kill every VM that has moved.
+    private mutating func checkResumed(_ node: Int) throws {
+        if let vm = hosts[node].running.filter({ $0.value == nil && bindings[$0.key] != node }).keys.min() {
+            throw Violation(description: "vm \(vm) runs on nodes \(node) and \(bindings[vm]) after a suspend")
+        }
+        hosts[node].running = hosts[node].running.filter { $0.value == nil }
     }
 
     private mutating func runDaemon(_ node: Int) throws {
@@ -212,7 +228,8 @@ struct FailoverSimulation {
                 daemon.beat = nil
             }
         } else if now >= daemon.nextBeat {
-            let hold = FenceLease.Hold(until: daemon.hold, now: Timestamp(milliseconds: Int64(now) * 250))
+            let wallClock = Timestamp(milliseconds: Int64(now) * 250 + hosts[node].wallClockOffset)
+            let hold = FenceLease.Hold(until: daemon.hold, now: wallClock)
             let attempt = daemon.lease.begin(during: hold, at: uptime(node))
             if attempt.terms != nil {
                 _ = tellGuard(node, .shorten(until: attempt.deadline))
@@ -228,7 +245,7 @@ struct FailoverSimulation {
     }
 
     private mutating func start(_ vm: Int, on node: Int) throws {
-        if let other = hosts.indices.first(where: { hosts[$0].running[vm] != nil }) {
+        if let other = hosts.indices.first(where: { hosts[$0].running[vm] != nil && now > hosts[$0].suspendedUntil }) {
             throw Violation(description: "vm \(vm) runs on nodes \(other) and \(node) at tick \(now)")
         }
         hosts[node].running[vm] = .some(nil)

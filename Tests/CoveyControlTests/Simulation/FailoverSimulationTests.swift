@@ -5,7 +5,7 @@ import Testing
 @Suite(.timeLimit(.minutes(30))) struct FailoverSimulationTests {
     private static let isSoak = getenv("COVEY_SOAK") != nil
 
-    @Test("under partitions, delays, lost replies, crashes and drift no VM runs twice, and each runs in the end")
+    @Test("under partitions, delays, lost replies, crashes, suspends and clock faults no VM runs twice or is lost")
     func seeds() {
         var failovers = 0
         for seed in (0..<(Self.isSoak ? 10_000 : 300)).map({ TestSeed.value &+ UInt64($0) }) {

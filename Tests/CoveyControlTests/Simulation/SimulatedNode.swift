@@ -1,112 +1,245 @@
+import CoveyControl
 import CoveyGuardProtocol
 import CoveyModel
-import CoveyNode
 import CoveyStore
 import CoveyTesting
 
-/// A host of the ``ClusterSimulation`` with its guard and its daemon, whose writes are those of a real worker.
+@testable import CoveyNode
+
+/// A host of the ``ClusterSimulation`` with its guard and its daemon.
+///
+/// The heartbeat, the presence lease, the watch and the guard's rules are the product's. The VMMs and the steps of the
+/// workers are models, whose writes are those of a real worker.
 final class SimulatedNode: @unchecked Sendable {
     struct VMM {
         let generation: Int64
         var isRunning = false
     }
 
-    private struct Daemon: Sendable {
+    private final class Daemon: @unchecked Sendable {
         let connection: SimulatedConnection
         let repositories: Repositories
+        let heartbeat: Heartbeat
+        var beating: Task<Void, Never>?
+        var health = NodeHealth()
+        /// The VMs that its watch has reported.
+        var bound: Set<MachineID> = []
+        /// Those that need a worker although their VMM may be running.
+        var changed: Set<MachineID> = []
+        var busy: Set<MachineID> = []
+
+        init(_ connection: SimulatedConnection, _ repositories: Repositories, _ heartbeat: Heartbeat) {
+            (self.connection, self.repositories, self.heartbeat) = (connection, repositories, heartbeat)
+        }
     }
 
-    private static let timeout = Duration.seconds(3)
+    /// How often the guard checks its deadline, in milliseconds.
+    static let guardInterval = 200
 
     let number: Int
-    private(set) var vmms: [MachineID: VMM] = [:]
+    let faults = HostFaults()
+    private(set) var vmms: [MachineID: VMM] = [:] {
+        didSet {
+            for (id, vmm) in oldValue where vmm.isRunning && vmms[id]?.isRunning != true { world.didStop(id, on: self) }
+        }
+    }
+    /// Whether the guard has been frozen since it last checked its deadline.
+    private(set) var isGuardBehind = false
     private unowned let world: ClusterSimulation
-    private let clock: DriftingClock
     private var fence = FenceDeadline()
     private var daemon: Daemon?
-    private var busy: Set<MachineID> = []
-    private var (cutUntil, presentUntil) = (Duration.zero, Duration.zero)
+    private var lastEpoch: NodeHealth.LastEpoch?
     private var time: VirtualTime { world.time }
+    private var uptime: Duration { faults.clockRate == 100 ? time.now : time.now * faults.clockRate / 100 }
+    private var wallClock: Timestamp { time.wallClock.advanced(by: faults.wallClockOffset) }
     var id: NodeID { nodeID(number) }
 
-    init(_ number: Int, in world: ClusterSimulation) {
-        (self.number, self.world) = (number, world)
-        clock = DriftingClock(time: world.time, rate: Double(world.time.pick(95...105)) / 100)
-    }
+    init(_ number: Int, in world: ClusterSimulation) { (self.number, self.world) = (number, world) }
 
     func start() {
-        world.restarting(isCut: { [self] in time.now < cutUntil }) { [self] in try await runDaemon($0) }
+        world.restarting(on: self) { [self] in try await runDaemon($0) }
         time.spawn { [self] in
             while !world.isOver {
-                for id in vmms.keys where fence.forbids("\(id)", at: clock.now.offset) { vmms[id] = nil }
-                if time.now > presentUntil {
-                    _ = try? await world.store.transact(Transaction(success: [.delete("presence/\(id)")]))
-                }
-                await time.sleep(milliseconds: 250)
+                if time.now >= faults.guardFrozenUntil { enforceFence() }
+                await time.sleep(milliseconds: Self.guardInterval)
             }
         }
     }
 
-    /// Cuts the host off, or its power.
-    func fail() {
-        cutUntil = time.now + .milliseconds(time.pick(500...14000))
-        guard time.chance(50) else { return }
-        daemon?.connection.isDead = true
-        (vmms, fence) = ([:], FenceDeadline())
+    // MARK: Faults
+
+    func cut(for duration: Duration) { faults.cutUntil = time.now + duration }
+
+    func freezeDaemon(for duration: Duration) {
+        faults.daemonFrozenUntil = max(faults.daemonFrozenUntil, time.now + duration)
+    }
+
+    /// This is also a suspend of the host, as far as the fence can tell: its clock counts both.
+    func freezeDaemonAndGuard(for duration: Duration) {
+        freezeDaemon(for: duration)
+        (faults.guardFrozenUntil, isGuardBehind) = (faults.daemonFrozenUntil, true)
+    }
+
+    func killDaemon(for duration: Duration) {
+        faults.downUntil = time.now + duration
+        daemon?.connection.kill()
+    }
+
+    /// Stops the daemon in order.
+    func stopDaemon(for duration: Duration) {
+        faults.downUntil = time.now + duration
+        daemon?.beating?.cancel()
+    }
+
+    func powerOff(for duration: Duration) {
+        killDaemon(for: duration)
+        (vmms, fence, lastEpoch) = ([:], FenceDeadline(), nil)
+    }
+
+    func crashVMM(of id: MachineID) { vmms[id] = nil }
+
+    // MARK: The guard
+
+    private func enforceFence() {
+        if uptime >= fence.deadline {
+            for id in vmms.keys where fence.forbids("\(id)", at: uptime) { vmms[id] = nil }
+        }
+        guard isGuardBehind, time.now >= faults.guardFrozenUntil else { return }
+        isGuardBehind = false
+        for (id, vmm) in vmms where vmm.isRunning { world.checkRunsOnly(id, on: self) }
+    }
+
+    private func tellGuard(_ change: FenceChange) -> Bool {
+        defer { enforceFence() }
+        return fence.apply(change) { name in vmms.keys.contains { "\($0)" == name } }
     }
 
     // MARK: The daemon
 
+    private var clock: SimulatedClock {
+        SimulatedClock(time: time, read: { [self] in uptime }, stalledUntil: { [faults] in faults.daemonFrozenUntil })
+    }
+
     private func runDaemon(_ connection: SimulatedConnection) async throws {
-        let daemon = Daemon(connection: connection, repositories: try await world.open(connection))
+        let repositories = try await world.open(connection) { [self] in wallClock }
+        let daemon = Daemon(connection, repositories, makeHeartbeat(connection, repositories))
+        self.daemon = daemon
         var record = Node.simulated("n\(number)", id: id, cpus: ClusterSimulation.cpus, memory: .gibibytes(64))
         record.status.address = NodeAddress(ip: .v4(IPv4Address(bits: UInt32(number))))
-        try await daemon.repositories.nodes.register(record)
-        (self.daemon, busy) = (daemon, [])
-        time.spawn { [self] in
-            try? await sendHeartbeats(daemon)
-            connection.isDead = true
+        try await repositories.nodes.claim("n\(number)", for: id)
+        try await repositories.nodes.register(record)
+        let beating = time.spawn { try? await daemon.heartbeat.run() }
+        daemon.beating = beating
+        await withTaskGroup(of: Void.self) { group in
+            group.addTask {
+                await withTaskCancellationHandler {
+                    await beating.value
+                } onCancel: {
+                    beating.cancel()
+                }
+            }
+            group.addTask { [self] in
+                try? await repositories.nodes.stayPresent(
+                    id, as: "n\(number)", for: world.timeout, clock: StoreClock(clock)
+                ) {
+                    daemon.health.noteLapse(at: uptime)
+                }
+            }
+            group.addTask { [self] in try? await follow(daemon) }
+            group.addTask { [self] in try? await dispatch(daemon) }
+            if world.isScripted {
+                group.addTask { [self] in try? await reportFlapping(daemon) }
+                group.addTask { [self] in
+                    try? await Controllers(
+                        repositories, node: id, isShared: true, timeout: world.timeout, now: repositories.now,
+                        clock: StoreClock(clock), logger: ClusterSimulation.logger
+                    ).run()
+                }
+            }
+            await group.next()
+            group.cancelAll()
         }
+    }
+
+    private func makeHeartbeat(_ connection: SimulatedConnection, _ repositories: Repositories) -> Heartbeat {
+        var scheduling = Heartbeat.Scheduling()
+        scheduling.executor = time
+        scheduling.limit = { [time] in try await time.limit($0, $1) }
+        return Heartbeat(
+            id, fencing: repositories.fencing, timeout: .seconds(world.timeout),
+            clock: NodeClock(
+                now: repositories.now, uptime: clock.read, sleep: { [clock] in try await clock.sleep(for: $0) }),
+            logger: ClusterSimulation.logger, scheduling: scheduling
+        ) { [self] change in
+            try connection.checkAlive()
+            guard tellGuard(change) else { throw CoveyError(.unavailable, "the last epoch's VMs are being killed") }
+        }
+    }
+
+    private func follow(_ daemon: Daemon) async throws {
+        let changes = daemon.repositories.machines.watch(node: id).makeAsyncIterator()
         while true {
             do {
-                for run in try await daemon.repositories.runs.list(id).items
+                switch try await changes.next() {
+                case .listed(let listing):
+                    daemon.bound = Set(listing.items.map(\.metadata.id))
+                    daemon.changed = daemon.bound
+                case .updated(let machine):
+                    daemon.bound.insert(machine.metadata.id)
+                    daemon.changed.insert(machine.metadata.id)
+                case .removed(let id): daemon.bound.remove(id)
+                case .setAside, nil: break
+                }
+            } catch is CoveyError { try await daemon.connection.pause(1000...1000) }
+        }
+    }
+
+    private func dispatch(_ daemon: Daemon) async throws {
+        for round in 0... {
+            do {
+                for run in round % 4 == 0 ? try await daemon.repositories.runs.list(id).items : []
                 where run.state == .finished || run.incomingSlot != nil {
                     exclusively(run.machine, daemon) { [self] in try await remove(run, daemon) }
                 }
-                for machine in try await daemon.repositories.machines.list(node: id).items {
-                    exclusively(machine.metadata.id, daemon) { [self] in try await work(machine, daemon) }
+            } catch is CoveyError {}
+            for id in daemon.bound.filter({ daemon.changed.contains($0) || vmms[$0]?.isRunning != true }).sorted() {
+                exclusively(id, daemon) { [self] in
+                    daemon.changed.remove(id)
+                    if (try? await work(id, daemon)) != true { daemon.changed.insert(id) }
+                }
+            }
+            try await daemon.connection.pause(200...600)
+        }
+    }
+
+    /// What `NodeHealthReporter` does, on a host with enough disk and memory.
+    private func reportFlapping(_ daemon: Daemon) async throws {
+        var (stored, hasEpoch): (String?, Bool) = (nil, false)
+        while true {
+            do {
+                if !hasEpoch, let epoch = try await daemon.repositories.fencing.beat(id)?.epoch {
+                    lastEpoch = daemon.health.noteEpoch(epoch, after: lastEpoch, sinceBoot: uptime, at: uptime)
+                    hasEpoch = true
+                }
+                let reason = daemon.health.trouble(disk: .gibibytes(9), memory: nil, at: uptime)?.reason
+                if reason != stored {
+                    try await daemon.repositories.nodes.updateStatus(id) { [now = wallClock] status in
+                        guard let reason else { return status.conditions.clear(Condition.schedulable) }
+                        status.conditions.set(
+                            Condition(type: Condition.schedulable, state: .no, reason: reason, message: "", since: now))
+                    }
+                    stored = reason
                 }
             } catch is CoveyError {}
-            try await connection.pause(200...600)
+            try await daemon.connection.pause(2000...2000)
         }
     }
 
     private func exclusively(_ id: MachineID, _ daemon: Daemon, _ body: @escaping @Sendable () async throws -> Void) {
-        guard busy.insert(id).inserted else { return }
-        time.spawn { [self] in
+        guard !daemon.connection.isDead, daemon.busy.insert(id).inserted else { return }
+        time.spawn {
             try? await body()
-            if !daemon.connection.isDead { busy.remove(id) }
-        }
-    }
-
-    private func tellGuard(_ change: FenceChange) -> Bool {
-        fence.apply(change) { name in vmms.keys.contains { "\($0)" == name } }
-    }
-
-    private func sendHeartbeats(_ daemon: Daemon) async throws {
-        var lease = FenceLease(timeout: Self.timeout)
-        while true {
-            let attempt = lease.begin(during: nil, at: clock.now.offset)
-            do {
-                guard let beat = try await daemon.repositories.fencing.beat(id, declaring: attempt.terms) else {
-                    _ = tellGuard(.shorten(until: .zero))
-                    return
-                }
-                if tellGuard(.extend(epoch: beat.epoch, until: attempt.deadline)) { lease.committed(attempt) }
-                _ = try await world.store.transact(Transaction(success: [.put("presence/\(id)", [])]))
-                presentUntil = time.now + Self.timeout
-            } catch is CoveyError {}
-            try await daemon.connection.pause(700...750)
+            daemon.busy.remove(id)
         }
     }
 
@@ -121,12 +254,12 @@ final class SimulatedNode: @unchecked Sendable {
     private func launch(_ machine: VirtualMachine, generation: Int64) {
         _ = tellGuard(
             machine.spec.isHighlyAvailable ? .cover("\(machine.metadata.id)") : .release("\(machine.metadata.id)"))
-        guard !fence.forbids("\(machine.metadata.id)", at: clock.now.offset) else { return }
+        guard !fence.forbids("\(machine.metadata.id)", at: uptime) else { return }
         vmms[machine.metadata.id] = VMM(generation: generation)
     }
 
     private func resume(_ id: MachineID) {
-        guard let vmm = vmms[id], !vmm.isRunning, !fence.forbids("\(id)", at: clock.now.offset) else { return }
+        guard let vmm = vmms[id], !vmm.isRunning, !fence.forbids("\(id)", at: uptime) else { return }
         world.willRun(id, generation: vmm.generation, on: self)
         vmms[id]?.isRunning = true
     }
@@ -140,12 +273,23 @@ final class SimulatedNode: @unchecked Sendable {
         }
     }
 
-    private func work(_ listed: VirtualMachine, _ daemon: Daemon) async throws {
-        let id = listed.metadata.id
+    /// Returns whether the VM runs, and nothing is left to do.
+    private func work(_ id: MachineID, _ daemon: Daemon) async throws -> Bool {
         let writer = daemon.repositories.machines.writer(for: id, on: self.id)
-        let isSteady = listed.status.phase == .running && vmms[id]?.isRunning == true && listed.pendingMigration == nil
-        if isSteady, !listed.spec.deleting, listed.status.unscheduled == nil { return }
         let machine = try await writer.load()
+        let (spec, status) = (machine.spec, machine.status)
+        if status.phase == .running, vmms[id]?.isRunning == true, machine.pendingMigration == nil,
+            status.unscheduled == nil,
+            MachinePlanner().next(spec, status, presence: .alive(paused: false), now: wallClock) == .nothing
+        {
+            return true
+        }
+        try await step(machine, writer, daemon)
+        return false
+    }
+
+    private func step(_ machine: VirtualMachine, _ writer: MachineWriter, _ daemon: Daemon) async throws {
+        let id = machine.metadata.id
         // A worker may act on a record that is out of date: only its writes are compared.
         if world.isFaulty, time.chance(10) { try await daemon.connection.pause(0...2500) }
         let (spec, status) = (machine.spec, machine.status)
@@ -156,8 +300,8 @@ final class SimulatedNode: @unchecked Sendable {
             return try await migrate(machine, request, writer, daemon)
         }
         let presence: RunPresence = status.phase.holdsNothing ? .none : .alive(paused: vmms[id]?.isRunning != true)
-        switch MachinePlanner().next(spec, status, presence: presence, now: time.wallClock) {
-        case .start: try await start(machine, writer)
+        switch MachinePlanner().next(spec, status, presence: presence, now: wallClock) {
+        case .start where !spec.isHighlyAvailable || daemon.heartbeat.isValid: try await start(machine, writer)
         case .resume: resume(id)
         case .stop(_, let end): try await stop(machine, because: end, writer)
         case .acknowledgeStart: try await writer.updateStatus { $0.observedStart = spec.startRequest }
@@ -189,7 +333,7 @@ final class SimulatedNode: @unchecked Sendable {
     private func stop(_ machine: VirtualMachine, because end: RunEnd, _ writer: MachineWriter) async throws {
         vmms[machine.metadata.id] = nil
         try await writer.removeRun(machine.status.runGeneration)
-        try await writer.updateStatus { [now = time.wallClock] in
+        try await writer.updateStatus { [now = wallClock] in
             ($0.phase, $0.lastEnd, $0.endedAt) = (.stopped, end, now)
         }
     }

@@ -1,17 +1,23 @@
 import CoveyModel
-import CoveyStore
 import CoveyTesting
 
 /// Runs tasks one step at a time on the calling thread, in an order and on a clock that a seed determines.
 final class VirtualTime: TaskExecutor, @unchecked Sendable {
+    private struct Timer {
+        let id: Int
+        let at: Duration
+        let wake: CheckedContinuation<Void, any Error>
+    }
+
     private(set) var now = Duration.zero
     private var random: SeededGenerator
     private var ready: [UnownedJob] = []
-    private var timers: [(at: Duration, wake: CheckedContinuation<Void, Never>)] = []
+    private var timers: [Timer] = []
+    private var timerCount = 0
 
     init(seed: UInt64) { random = SeededGenerator(seed: seed) }
 
-    var wallClock: Timestamp { Timestamp(milliseconds: 1_000_000 + now.wholeMilliseconds) }
+    var wallClock: Timestamp { Timestamp(milliseconds: 1_000_000_000 + now.wholeMilliseconds) }
 
     func bits() -> UInt64 { random.next() }
     func pick(_ range: ClosedRange<Int>) -> Int { range.lowerBound + Int(bits() % UInt64(range.count)) }
@@ -20,13 +26,44 @@ final class VirtualTime: TaskExecutor, @unchecked Sendable {
 
     func enqueue(_ job: consuming ExecutorJob) { ready.append(UnownedJob(job)) }
 
-    func spawn(_ body: @escaping @Sendable () async -> Void) {
-        Task.detached(executorPreference: self, operation: body)
+    @discardableResult
+    func spawn(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+        Task(executorPreference: self, operation: body)
     }
 
-    func sleep(milliseconds: Int) async {
-        let at = now + .milliseconds(milliseconds)
-        await withCheckedContinuation { timers.insert((at, $0), at: timers.firstIndex { $0.at > at } ?? timers.count) }
+    /// Errors: `CancellationError`.
+    func sleep(until instant: Duration) async throws {
+        try Task.checkCancellation()
+        timerCount += 1
+        let (id, at) = (timerCount, max(instant, now))
+        try await withTaskCancellationHandler {
+            try await withCheckedThrowingContinuation { wake in
+                var index = 0
+                while index < timers.count, timers[index].at <= at { index += 1 }
+                timers.insert(Timer(id: id, at: at, wake: wake), at: index)
+            }
+        } onCancel: {
+            guard let index = timers.firstIndex(where: { $0.id == id }) else { return }
+            timers.remove(at: index).wake.resume(throwing: CancellationError())
+        }
+    }
+
+    /// Returns early if the task is cancelled.
+    func sleep(milliseconds: Int) async { try? await sleep(until: now + .milliseconds(milliseconds)) }
+
+    /// Cancels an operation after a time, and then throws ``ErrorCode/deadline``.
+    func limit<T: Sendable>(_ limit: Duration, _ operation: @escaping @Sendable () async throws -> T) async throws -> T
+    {
+        try await withThrowingTaskGroup(of: T.self) { group in
+            group.addTask { try await operation() }
+            group.addTask { [self] in
+                try await sleep(until: now + limit)
+                throw CoveyError(.deadline, "no reply")
+            }
+            defer { group.cancelAll() }
+            guard let first = try await group.next() else { throw CancellationError() }
+            return first
+        }
     }
 
     /// Returns when every task has ended.
@@ -43,77 +80,24 @@ final class VirtualTime: TaskExecutor, @unchecked Sendable {
     }
 }
 
-/// The clock of one host, which may run fast or slow.
-struct DriftingClock: Clock {
+/// A monotonic clock on ``VirtualTime``, which may run fast or slow, or stop.
+struct SimulatedClock: Clock {
     let time: VirtualTime
-    let rate: Double
+    var read: @Sendable () -> Duration
+    /// No sleeper wakes before this virtual time.
+    var stalledUntil: @Sendable () -> Duration
 
-    var now: ManualClock.Instant { ManualClock().now.advanced(by: time.now * rate) }
+    var now: ManualClock.Instant { Self.start.advanced(by: read()) }
     var minimumResolution: Duration { .milliseconds(1) }
 
-    func sleep(until deadline: ManualClock.Instant, tolerance: Duration?) async {
-        await time.sleep(milliseconds: max(0, Int((now.duration(to: deadline) / rate).wholeMilliseconds)))
-    }
-}
-
-/// A process's connection to the store. Every call takes time, and may fail, commit late or be the process's last.
-final class SimulatedConnection: Store, @unchecked Sendable {
-    private let world: ClusterSimulation
-    private let isCut: () -> Bool
-    var isDead = false
-
-    init(_ world: ClusterSimulation, isCut: @escaping () -> Bool = { false }) {
-        (self.world, self.isCut) = (world, isCut)
+    func sleep(until deadline: ManualClock.Instant, tolerance: Duration?) async throws {
+        repeat {
+            // A clock is at most 10 % fast, so this never oversleeps by more than a millisecond.
+            let left = Int64(Double((deadline.offset - read()).wholeMilliseconds) / (isExact ? 1 : 1.1))
+            try await time.sleep(until: max(time.now + .milliseconds(left + 1), stalledUntil()))
+        } while read() < deadline.offset || time.now < stalledUntil()
     }
 
-    /// Errors: `CancellationError` once the process has died.
-    func pause(_ milliseconds: ClosedRange<Int>) async throws {
-        await world.time.sleep(milliseconds: world.time.pick(milliseconds))
-        if isDead || world.isOver { throw CancellationError() }
-    }
-
-    private func travel() async throws {
-        if world.isFaulty, world.time.pick(0...1499) == 0 { isDead = true }
-        try await pause(world.isFaulty && world.time.chance(1) ? 100...900 : 0...6)
-        if isCut() { throw CoveyError(.unavailable, "no route") }
-    }
-
-    func get(_ key: StoreKey) async throws -> StoreEntry? {
-        try await travel()
-        return try await world.store.get(key)
-    }
-
-    func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
-        try await travel()
-        return try await world.store.range(prefix, from: from, limit: limit, at: revision)
-    }
-
-    func transact(_ transaction: Transaction) async throws -> TransactionResult {
-        try await travel()
-        if transaction.isReadOnly { return try await world.store.transact(transaction) }
-        guard world.isFaulty, world.time.chance(6) else {
-            let result = try await world.commit(transaction)
-            if world.isFaulty, world.time.chance(1) { isDead = true }
-            try await pause(0...6)
-            return result
-        }
-        if world.time.chance(70) {
-            let delay = world.time.chance(50) ? 0 : world.time.pick(0...3000)
-            world.time.spawn { [world] in
-                await world.time.sleep(milliseconds: delay)
-                _ = try? await world.commit(transaction)
-            }
-        }
-        throw CoveyError(.outcomeUnknown, "no reply")
-    }
-
-    func currentRevision() async throws -> Revision { try await world.store.currentRevision() }
-    func watch(_ prefix: StoreKey, from revision: Revision?) throws -> WatchStream { throw Self.unused }
-    func grantLease(seconds: Int) throws -> Lease { throw Self.unused }
-    func keepAlive(_ lease: LeaseID) throws { throw Self.unused }
-    func revokeLease(_ lease: LeaseID) throws { throw Self.unused }
-    func compact(_ revision: Revision) throws { throw Self.unused }
-    func run() {}
-
-    private static let unused = CoveyError(.internalError, "the simulated processes poll")
+    private var isExact: Bool { read() <= time.now }
+    private static let start = ManualClock().now
 }
