@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import socket
 import subprocess
@@ -16,6 +17,9 @@ from .figures import Figure, against
 from .rawqemu import initramfs
 
 IDLE_INIT = b"#include <unistd.h>\nint main(void) { for (;;) pause(); }\n"
+RAW_INIT = Path(__file__).resolve().parents[1] / "raw-init.c"
+# Linked with raw-init.c, this leaves the guest idle once it has mounted its root.
+NO_POWER_OFF = b"#include <unistd.h>\nint reboot(int command) { for (;;) pause(); }\n"
 
 
 class BareQEMU:
@@ -27,13 +31,14 @@ class BareQEMU:
         self.stream.readline()
         self.call("qmp_capabilities")
 
-    def call(self, command: str, arguments: object = None) -> None:
+    def call(self, command: str, arguments: object = None) -> Any:
         self.stream.write(json.dumps({"execute": command, "arguments": arguments or {}}) + "\n")
         self.stream.flush()
         while "event" in (message := json.loads(self.stream.readline())):
             self.events.append(message)
         if "error" in message:
             raise SystemExit(f"error: bare QEMU refused {command}: {message['error']}")
+        return message["return"]
 
     def wait(self, name: str, status: str | None = None) -> float:
         """The time of an event, in seconds."""
@@ -44,23 +49,42 @@ class BareQEMU:
                     return float(event["timestamp"]["seconds"] + event["timestamp"]["microseconds"] / 1e6)
             self.events.append(json.loads(self.stream.readline()))
 
+    def wait_for_mount(self) -> None:
+        """Returns once the guest has flushed its disk, as it does when it mounts it."""
+        for _attempt in range(120):
+            if self.call("query-blockstats")[0]["stats"]["flush_operations"]:
+                return
+            time.sleep(0.25)
+        raise SystemExit("error: the guest of bare QEMU does not mount its disk")
+
     def enable(self, *names: str) -> None:
         self.call("migrate-set-capabilities", {"capabilities": [{"capability": name, "state": True} for name in names]})
 
 
+def kernel_arguments() -> str:
+    """Those of Covey's emulated VMs. A guest that has to calibrate its TSC may hang early in its boot."""
+    khz = int(float(re.findall(r"cpu MHz\s*: ([\d.]+)", Path("/proc/cpuinfo").read_text())[0]) * 1000)
+    timers = f"tsc_early_khz={khz} lpj={2 * khz} tsc=reliable no_timer_check"
+    return f"quiet reboot=t panic=-1 console=ttyS0 pci=off {timers} mitigations=off cryptomgr.notests"
+
+
 @contextlib.contextmanager
-def bare_qemu(directory: str, name: str, kernel: str, *more: str) -> Iterator[BareQEMU]:
-    disk = Path(f"{directory}/{name}.raw")
-    with disk.open("wb") as file:
+def bare_qemu(disk: Path, kernel: Path, initrd: Path, *more: str, image: Path | None = None) -> Iterator[BareQEMU]:
+    disk.unlink(missing_ok=True)
+    if image:
+        subprocess.run(["cp", "--sparse=always", "--no-preserve=mode", image, disk], check=True)
+    with disk.open("ab") as file:
         file.truncate(8 << 30)
+        os.fsync(file.fileno())
     ours, theirs = socket.socketpair()
     ours.settimeout(120)
     options = f"""-machine microvm,rtc=on,memory-backend=mem0 -bios qboot.rom -accel tcg,thread=multi -cpu max -nodefaults
         -m {(512 << 20) + 8192}B -object memory-backend-memfd,id=mem0,size={(512 << 20) + 8192} -display none
-        -kernel {kernel} -initrd {directory}/idle.cpio -append quiet -device virtio-blk-device,drive=disk
+        -kernel {kernel} -initrd {initrd} -serial null -no-reboot -device virtio-blk-device,drive=disk,serial=covey-root
         -blockdev driver=raw,node-name=disk,discard=unmap,file.driver=file,file.discard=unmap,file.filename={disk}
         -chardev socket,id=qmp,fd={theirs.fileno()} -mon chardev=qmp,mode=control"""
-    with subprocess.Popen(["qemu-system-x86_64", *options.split(), *more], pass_fds=[theirs.fileno()]) as process:
+    command = ["qemu-system-x86_64", *options.split(), "-append", kernel_arguments(), *more]
+    with subprocess.Popen(command, pass_fds=[theirs.fileno()]) as process:
         try:
             yield BareQEMU(ours)
         finally:
@@ -69,15 +93,27 @@ def bare_qemu(directory: str, name: str, kernel: str, *more: str) -> Iterator[Ba
             theirs.close()
 
 
-def bare_downtime(directory: str, kernel: str) -> float:
-    """Milliseconds from STOP to RESUME, with the same commands as Covey, over Unix sockets."""
+def bare_initrd(path: Path, original: Path, program: bytes, *sources: Path) -> Path:
+    """Writes Covey's initramfs with another init, which is compiled from C."""
+    subprocess.run(["gcc", "-static", "-o", path, *sources, "-xc", "-"], input=program, check=True)
+    path.write_bytes(initramfs(original, path.read_bytes()))
+    return path
+
+
+def bare_downtime(directory: str, kernel: Path, initrd: Path, image: Path | None = None) -> float:
+    """Milliseconds from STOP to RESUME, with the same commands as Covey, over Unix sockets.
+
+    Without an image the disk is empty, so its mirror has nothing to copy or to sync.
+    """
     disks, memory = {"path": f"{directory}/nbd"}, f"unix:{directory}/memory"
     with (
-        bare_qemu(directory, "source", kernel) as source,
-        bare_qemu(directory, "target", kernel, "-S", "-incoming", "defer") as target,
+        bare_qemu(Path(directory, "source.raw"), kernel, initrd, image=image) as source,
+        bare_qemu(Path(directory, "target.raw"), kernel, initrd, "-S", "-incoming", "defer") as target,
     ):
         # The guest boots.
         time.sleep(4)
+        if image:
+            source.wait_for_mount()
         target.enable("events", "late-block-activate")
         target.call("nbd-server-start", {"addr": {"type": "unix", "data": disks}})
         target.call("block-export-add", {"type": "nbd", "id": "disk", "node-name": "disk", "writable": True})
@@ -105,25 +141,36 @@ def bare_downtime(directory: str, kernel: str) -> float:
 
 
 def migration(_: None, rounds: int, programs: str) -> list[Figure]:
-    """The pause of an idle VM's live migration, as its source logs it. Reference: bare QEMU."""
+    """The pause of an idle VM's live migration, as its source logs it. References: two bare QEMUs.
+
+    One has an empty disk, and the other has mounted the VM's image.
+    """
     with LocalCluster(programs) as cluster:
         directory = cluster.directory
         cluster.covey("a", "vm", "create", "--name", "bench", "--node", "a", "--memory", "512M", "busybox")
         kernels = Path(f"{directory}/a/kernels")
-        subprocess.run(["gcc", "-static", "-xc", "-o", f"{directory}/idle", "-"], input=IDLE_INIT, check=True)
-        archive = initramfs(next(kernels.glob("*/initramfs*")), Path(f"{directory}/idle").read_bytes())
-        Path(f"{directory}/idle.cpio").write_bytes(archive)
+        kernel, original = next(kernels.glob("*/vmlinux*")), next(kernels.glob("*/initramfs*"))
+        image = next(Path(f"{directory}/a").rglob("root.ext4"))
+        idle = bare_initrd(Path(directory, "idle.cpio"), original, IDLE_INIT)
+        mounting = bare_initrd(Path(directory, "mounting.cpio"), original, NO_POWER_OFF, RAW_INIT)
 
         def downtime(source: str, target: str) -> float:
             cluster.covey("a", "vm", "migrate", "bench", "--to", target, "--mode", "live")
             return float(re.findall(r"downtime-ms=(\d+)", Path(f"{directory}/{source}.log").read_text())[-1])
 
-        pairs = [
-            (downtime(source, target), bare_downtime(directory, str(next(kernels.glob("*/vmlinux*")))))
+        samples = [
+            (
+                downtime(source, target),
+                bare_downtime(directory, kernel, idle),
+                bare_downtime(directory, kernel, mounting, image),
+            )
             for source, target in [("a", "b"), ("b", "a")] * rounds
         ]
-    ours, bare = zip(*pairs, strict=True)
-    return [against("migration-downtime", ours, bare, "ms", "bare QEMU", goal="3")]
+    ours, empty, mounted = zip(*samples, strict=True)
+    return [
+        against("migration-downtime", ours, empty, "ms", "bare QEMU", goal="3"),
+        against("migration-downtime-image", ours, mounted, "ms", "bare QEMU with the image mounted", goal="3"),
+    ]
 
 
 def replication(_: None, rounds: int, programs: str) -> list[Figure]:
