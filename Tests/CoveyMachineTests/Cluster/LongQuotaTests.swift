@@ -18,7 +18,15 @@ struct LongQuotaTests {
                     let words =
                         number % 20 == 0
                         ? ["fork", "seed"] : ["vm", "create", "--no-start", "--disk", "256M", "busybox"]
-                    group.addTask { try await cluster.hosts[number % 3].run(words + ["--name", "vm-\(number)"]) }
+                    group.addTask {
+                        // A VM is forked by one request at a time.
+                        for _ in 0..<100 {
+                            let outcome = try await cluster.hosts[number % 3].run(words + ["--name", "vm-\(number)"])
+                            guard outcome.error.contains("already being forked") else { return outcome }
+                            try await Task.sleep(for: .seconds(2))
+                        }
+                        throw CoveyError(.deadline, "vm seed is still being forked")
+                    }
                 }
                 return try await group.reduce(into: []) { $0.append($1) }
             }

@@ -4,6 +4,7 @@ import Glibc
 /// A process of this host.
 struct HostProcess: Hashable, Sendable, CustomStringConvertible {
     let pid: Int32
+    let parent: Int32
     let arguments: [String]
     /// The text of `/proc/PID/cgroup`.
     let groups: String
@@ -22,7 +23,7 @@ struct HostProcess: Hashable, Sendable, CustomStringConvertible {
                 let groups = try? readText("/proc/\(pid)/cgroup"), let facts = ProcessFacts(pid: pid), !facts.isZombie
             else { return nil }
             let arguments = line.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
-            return HostProcess(pid: pid, arguments: arguments, groups: groups)
+            return HostProcess(pid: pid, parent: facts.parent, arguments: arguments, groups: groups)
         }
     }
 }

@@ -209,7 +209,9 @@ final class TestHost: Sendable {
 
     /// The guards of this root: one, or none.
     func guards() throws -> [Int32] {
-        try HostProcess.all().filter { $0.program == "covey-guard" && $0.arguments.contains("\(root)/run") }.map(\.pid)
+        let all = try HostProcess.all().filter { $0.program == "covey-guard" && $0.arguments.contains("\(root)/run") }
+        // A VMM looks like its guard until it has called exec.
+        return all.filter { child in !all.contains { $0.pid == child.parent } }.map(\.pid)
     }
 
     /// Ends the guard with SIGKILL.
