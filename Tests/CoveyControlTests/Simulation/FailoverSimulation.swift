@@ -120,6 +120,8 @@ struct FailoverSimulation {
 
     private mutating func injectFault() {
         let (node, until) = (pick(0...hosts.count - 1), now + pick(1...45) * Self.second)
+        // Faults of the whole cluster do not grow with it: the store of a large one would never be up.
+        let share = min(1, 5 / Double(hosts.count))
         switch pick(0...11) {
         case 0: hosts[node].cutUntil = until
         case 1: hosts[node].frozenUntil = now + pick(1...(chance(0.5) ? 10 : 45)) * Self.second
@@ -128,9 +130,10 @@ struct FailoverSimulation {
         case 4:
             hosts[node] = Host(rate: hosts[node].rate)
             hosts[node].downUntil = until
-        case 5: if chance(0.3) { storeDownUntil = now + pick(1...20) * Self.second }
-        case 6: controllers[pick(0...1)] = FailoverPlanner()
-        case 7: if chance(0.2) { clusterHold = chance(0.6) ? Timestamp(milliseconds: Int64(until) * 250) : nil }
+        case 5: if chance(0.3 * share) { storeDownUntil = now + pick(1...20) * Self.second }
+        case 6: if chance(share) { controllers[pick(0...1)] = FailoverPlanner() }
+        case 7:
+            if chance(0.2 * share) { clusterHold = chance(0.6) ? Timestamp(milliseconds: Int64(until) * 250) : nil }
         case 8: hosts[node].suspendedUntil = until
         case 9: hosts[node].wallClockOffset = Int64(pick(-3600...3600)) * (chance(0.5) ? 1000 : 10)
         default:

@@ -317,9 +317,10 @@ final class SimulatedNode: @unchecked Sendable {
 
     private func start(_ machine: VirtualMachine, _ writer: MachineWriter) async throws {
         let id = machine.metadata.id
-        guard try await writer.reserve() else { return }
+        // Recovery undoes an interrupted start whether or not another one is admitted.
         vmms[id] = nil
         try await writer.removeRun(machine.status.runGeneration)
+        guard try await writer.reserve() else { return }
         let generation = try await writer.runs.begin(id).run.generation
         launch(machine, generation: generation)
         _ = try await writer.runs.markRunning(id, generation: generation) { status in
