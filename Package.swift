@@ -49,6 +49,10 @@ let x509 = Target.Dependency.product(name: "X509", package: "swift-certificates"
 let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
 let jwtKit = Target.Dependency.product(name: "JWTKit", package: "jwt-kit")
 let nioTLS = Target.Dependency.product(name: "NIOTLS", package: "swift-nio")
+let coreMetrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
+let tracing = Target.Dependency.product(name: "Tracing", package: "swift-distributed-tracing")
+let hummingbird = Target.Dependency.product(name: "Hummingbird", package: "hummingbird")
+let hummingbirdTLS = Target.Dependency.product(name: "HummingbirdTLS", package: "hummingbird")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 
 // The guest agent runs under emulation in the tests, so scripts/build does not turn optimisation off for these.
@@ -94,10 +98,12 @@ let contracts: [Target] = [
     module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
     module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
+    module("CoveyTelemetry", ["CoveyModel", "CoveySystem", coreMetrics, tracing]),
 ]
 
 let adapters: [Target] = [
     module("CoveyOIDC", ["CoveyModel", jwtKit]),
+    module("CoveyOTLP", ["CoveyTelemetry", "CoveyModel", asyncHTTPClient, nioCore, nioHTTP1, nioSSL, tracing]),
     module("CoveySQLiteStore", ["CoveyStore", "CoveyModel", "CoveySystem", grdb]),
     module(
         "CoveyEtcdStore",
@@ -133,10 +139,9 @@ let behaviour: [Target] = [
         "CoveyNode",
         [
             "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
-            "CoveyModel",
-            "CoveySystem", crypto, logging,
+            "CoveyTelemetry", "CoveyModel", "CoveySystem", crypto, logging,
         ]),
-    module("CoveyControl", ["CoveyScheduler", "CoveyStore", "CoveyModel", logging]),
+    module("CoveyControl", ["CoveyScheduler", "CoveyStore", "CoveyTelemetry", "CoveyModel", logging]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
     module("CoveyGuard", ["CoveyGuardProtocol", "CoveyValues", "CoveySystem", "CCovey"]),
     module("CoveyGuest", ["CoveyGuestProtocol", "CoveyArchive", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -162,7 +167,7 @@ let surfaces: [Target] = [
             "CoveyAPI", "CoveyStore", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore,
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
-            "CoveyPKI", nioTLS, x509, protobuf,
+            "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", hummingbird, hummingbirdTLS,
         ]),
 ]
 
@@ -175,7 +180,7 @@ let assembly: [Target] = [
             "CoveyCatalogs",
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
-            "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC",
+            "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
             "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ])
@@ -276,7 +281,7 @@ let beside: [Target] = [
         ]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
-    tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyModel", logging]),
+    tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyOTLP", "CoveyTelemetry", "CoveyModel", logging]),
     tests("CoveyDNSTests", ["CoveyDNS", "CoveyNetwork", "CoveyModel", "CoveySystem", "CoveyTesting"]),
     tests(
         "CoveyNodeTests",
@@ -353,7 +358,9 @@ let package = Package(
             .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
             .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
             .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
+            .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
             .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+            .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
             .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
             .package(url: "https://github.com/apple/swift-nio-extras", from: "1.35.2"),
             .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
@@ -364,6 +371,7 @@ let package = Package(
             .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
             .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
             .package(url: "https://github.com/grpc/grpc-swift-protobuf", from: "2.4.1"),
+            .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
             .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
             .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
             .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),

@@ -105,6 +105,22 @@ need_linters() {
     echo "${linters[*]}" >.build/linters/versions
 }
 
+# Puts Prometheus and the OTLP messages for Python into .build/monitoring. Installing Prometheus would start a service.
+need_monitoring_tools() {
+    local directory=.build/monitoring packages=(prometheus) decoder=opentelemetry-proto==1.46.2
+    [ "$(cat $directory/versions 2>/dev/null)" = $decoder ] && return
+    say "download Prometheus and $decoder"
+    rm -rf $directory && python3 -m venv $directory
+    $directory/bin/pip install -q --disable-pip-version-check $decoder ||
+        fail "$decoder could not be installed" "check that pip can reach its package index"
+    apt-cache show prometheus >/dev/null 2>&1 || apt-get update -qq
+    if apt-cache policy promtool | grep -q 'Candidate: [0-9]'; then packages+=(promtool); fi
+    (cd $directory && apt-get -qq -o APT::Sandbox::User=root download "${packages[@]}" &&
+        for file in *.deb; do dpkg-deb -x "$file" . && rm "$file"; done) ||
+        fail "Prometheus could not be downloaded" "apt-get update"
+    echo $decoder >$directory/versions
+}
+
 # Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.
 build_progress() {
     local line rest="" step="resolving dependencies" start=$SECONDS shown=$SECONDS

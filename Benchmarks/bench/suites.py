@@ -20,6 +20,7 @@ from .networks import network
 from .rawqemu import RawQEMU
 from .ssh import exec_ssh
 from .stores import leader_kill, store, watch_fanout
+from .tasks import metrics, task_rate, task_run
 
 
 def first_byte(command, environment):
@@ -306,4 +307,7 @@ SUITES = {
     "migration": (migration, False, False),
     "replication": (replication, False, False),
     "overlay": (overlay, False, False),
+    "task-run": (task_run, True, False),
+    "task-rate": (task_rate, False, True),
+    "metrics": (metrics, False, True),
 }

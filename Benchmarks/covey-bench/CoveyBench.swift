@@ -45,6 +45,8 @@ enum CoveyBench {
                 answer = try await PlacementRate(
                     place: arguments[1], machines: try number(arguments[2]), rounds: try number(arguments[3])
                 ).run()
+            case ("task-rate", 2):
+                answer = try await TaskRate(folder: arguments[1], queued: try number(arguments[2])).run()
             case ("steady-writes", 3):
                 try await SteadyWrites(
                     place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
@@ -64,7 +66,7 @@ enum CoveyBench {
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
-                        | steady-writes ours|bare ADDRESS SECONDS \
+                        | task-rate FOLDER QUEUED | steady-writes ours|bare ADDRESS SECONDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)
             }

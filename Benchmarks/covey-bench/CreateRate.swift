@@ -3,10 +3,8 @@ internal import CoveyNode
 internal import CoveySQLiteStore
 internal import CoveyStore
 internal import CoveySystem
-internal import CoveyTesting
 internal import Foundation
 internal import GRDB
-internal import Logging
 
 /// Creations with a simulated host over a durable SQLite store, against as many bare SQLite commits.
 ///
@@ -65,8 +63,8 @@ struct CreateRate {
         let ids = IdentifierSource(time: now)
         let repositories = try await Repositories.open(store, ids: ids, now: now)
         let node = ids.next(Node.self)
-        let (image, kernel) = try await artifacts(repositories, node)
-        let agent = try agent(here, repositories, node, now)
+        let (image, kernel) = try await SimulatedNode.artifacts(repositories, node)
+        let agent = try SimulatedNode.agent(here, repositories, node, now)
         let life = Task { try await agent.run() }
         var spec = MachineSpec(image: "busybox", program: Program(arguments: ["sleep"]))
         spec.imageID = image
@@ -111,36 +109,5 @@ struct CreateRate {
             }
             try await group.waitForAll()
         }
-    }
-
-    private func artifacts(_ repositories: Repositories, _ node: NodeID) async throws -> (ImageID, KernelID) {
-        let (image, _) = try await repositories.images.create(
-            .standard, name: "busybox", spec: ImageSpec(source: .builtIn), node: node, requestID: "image")
-        let (kernel, _) = try await repositories.kernels.create(
-            .standard, name: "6.1", spec: KernelSpec(source: "debian", isDefault: true), node: node,
-            requestID: "kernel")
-        return (image.metadata.id, kernel.metadata.id)
-    }
-
-    private func agent(
-        _ here: String, _ repositories: Repositories, _ node: NodeID, _ now: @escaping @Sendable () -> Timestamp
-    ) throws -> NodeAgent {
-        guard let instance = InstanceID("0badcafe") else { throw CoveyError(.internalError, "no instance id") }
-        let host = SimulatedHost()
-        let artifacts = SimulatedArtifacts(host)
-        let epoch = ContinuousClock.now
-        let clock = NodeClock(
-            now: now, uptime: { ContinuousClock.now - epoch }, sleep: { try await Task.sleep(for: $0) })
-        return NodeAgent(
-            MachineHost(
-                node: node, instance: instance, layout: NodeLayout(machines: "\(here)/vms", run: "\(here)/run"),
-                repositories: repositories, drivers: [SimulatedDriver(host)], supervisor: host,
-                memories: SimulatedMemories(host), images: artifacts,
-                kernels: artifacts, disks: artifacts,
-                volumes: SimulatedVolumes(host, folder: "\(here)/volumes"), folders: SimulatedFolders(host),
-                guests: SimulatedConnector(host),
-                clock: clock,
-                logger: Logger(label: "bench", factory: { _ in SwiftLogNoOpLogHandler() }),
-                makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") }))
     }
 }

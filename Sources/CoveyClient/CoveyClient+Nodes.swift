@@ -1,6 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
+internal import SwiftProtobuf
 
 extension CoveyClient {
     /// Changes a node's labels and spec.
@@ -16,5 +17,14 @@ extension CoveyClient {
         message.name = name
         let request = message
         return try await repeatable { try await nodes.explain(request, options: options).nodes.map { NodeVerdict($0) } }
+    }
+
+    /// The last hour of a node's usage, ending with a sample of this moment.
+    package func history(ofNode name: String) async throws -> [UsageSample] {
+        try await once {
+            try await monitoring.nodeHistory(.with { $0.name = name }, options: options).samples.map {
+                try UsageSample($0)
+            }
+        }
     }
 }

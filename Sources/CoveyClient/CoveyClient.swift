@@ -30,6 +30,7 @@ package struct CoveyClient: Sendable {
     let networks: Covey_V1_Networks.Client<Transport>
     let snapshots: Covey_V1_Snapshots.Client<Transport>
     let pools: Covey_V1_Pools.Client<Transport>
+    let tasks: Covey_V1_Tasks.Client<Transport>
     let catalogs: Covey_V1_Catalogs.Client<Transport>
     let operations: Covey_V1_Operations.Client<Transport>
     let monitoring: Covey_V1_Monitoring.Client<Transport>
@@ -118,6 +119,7 @@ package struct CoveyClient: Sendable {
         networks = .init(wrapping: client)
         snapshots = .init(wrapping: client)
         pools = .init(wrapping: client)
+        tasks = .init(wrapping: client)
         catalogs = .init(wrapping: client)
         operations = .init(wrapping: client)
         monitoring = .init(wrapping: client)

@@ -23,6 +23,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var imageMirror: String?
     /// What is logged.
     package var logLevel: LogLevel
+    /// How it is written.
+    package var logFormat: LogFormat
     /// The accelerator of machines that name none.
     package var accel: Accelerator
     /// CPUs of machines that name none.

@@ -47,7 +47,7 @@ package struct ResolvedConfiguration: Sendable {
             folders: try reader.folders(), rateLimit: try reader.number(.apiRateLimit, 1...1_000_000),
             consoleLimit: try reader.size(.consoleLimit, .kibibytes(64)...(.gibibytes(64))),
             diskStrategy: try reader.word(.diskStrategy), imageMirror: try reader.text(.imageMirror),
-            logLevel: try reader.word(.logLevel),
+            logLevel: try reader.word(.logLevel), logFormat: try reader.word(.logFormat),
             accel: try reader.word(.machineAccel), cpus: try reader.number(.machineCPUs, 1...1024),
             memory: try reader.size(.machineMemory, .mebibytes(64)...(.gibibytes(1024))),
             guardProgram: try reader.path(.programGuard), guestProgram: try reader.path(.programGuest),
@@ -293,6 +293,7 @@ private struct SettingReader {
     func remoteAccess() throws -> RemoteAccess {
         var remote = RemoteAccess()
         remote.listen = try endpoint(.apiListen).map { NodeAddress(ip: $0.address, port: $0.port) }
+        remote.http = try endpoint(.httpListen).map { NodeAddress(ip: $0.address, port: $0.port) }
         let names = try raw(.apiNames)
         remote.names = try list(names.value).map { name in
             let labels = name.lowercased().split(separator: ".", omittingEmptySubsequences: false)
@@ -363,6 +364,7 @@ private struct SettingReader {
         case .clusterTimeout: "11"
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
+        case .logFormat: "text"
         case .logLevel: "info"
         case .machineAccel: "auto"
         case .machineCPUs: "1"
@@ -374,7 +376,7 @@ private struct SettingReader {
             .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,
-            .oidcIssuer:
+            .oidcIssuer, .httpListen:
             ""
         case .socketPath: folders.socket
         case .store: "sqlite"

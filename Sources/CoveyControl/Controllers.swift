@@ -56,6 +56,9 @@ package struct Controllers: Sendable {
             group.addTask {
                 try await PlacementController(repositories, node: node, now: now, clock: clock, logger: logger).run()
             }
+            group.addTask {
+                try await TaskController(repositories, node: node, now: now, clock: clock, logger: logger).run()
+            }
             if isShared {
                 group.addTask { try await assignVoters(repositories.nodes) }
                 group.addTask {

@@ -1,9 +1,10 @@
 package import CoveyModel
 internal import CoveyScheduler
 package import CoveyStore
+internal import CoveyTelemetry
 package import Logging
 
-/// Fences silent nodes, and restarts their HA VMs elsewhere.
+/// Fences silent nodes, restarts their HA VMs elsewhere, and ends their tasks' attempts.
 ///
 /// A VM that no node can take stays bound to its own, and continues with its full disk if that returns.
 package struct FailoverController: Sendable {
@@ -61,7 +62,9 @@ package struct FailoverController: Sendable {
         if let suspect = suspects.first(where: { $0.node == plan.fence }),
             let lost = members.first(where: { $0.metadata.id == suspect.node })
         {
-            _ = try await repositories.fencing.fence(lost, terms: Revision(suspect.terms.revision))
+            if try await repositories.fencing.fence(lost, terms: Revision(suspect.terms.revision)) {
+                Instrument.fencings.count()
+            }
         }
         for id in plan.evacuate {
             guard let mark = marks[id] else { continue }
@@ -77,11 +80,18 @@ package struct FailoverController: Sendable {
 
     private func failOver(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
         do {
+            guard machine.spec.task == nil else {
+                _ = try await ifFound { try await repositories.moves.discard(machine, after: mark) }
+                return
+            }
             let (demand, view) = try await FailoverDemands(repositories: repositories).demand(
                 of: machine, after: mark, in: try await repositories.placements.view(from: node))
             var scheduler = Scheduler(view)
             switch scheduler.schedule(demand) {
-            case .place(let target): _ = try await repositories.moves.failOver(machine, to: target, after: mark)
+            case .place(let target):
+                if try await repositories.moves.failOver(machine, to: target, after: mark) {
+                    Instrument.failovers.count()
+                }
             case .preempt(let target, let victims):
                 for victim in victims { _ = try await repositories.placements.evict(victim, on: target) }
             case .wait: throw CoveyError(.exhausted, "no node can run it (\(scheduler.explain(demand).summary))")

@@ -19,7 +19,8 @@ struct FailoverDemands {
     func all(in view: ClusterView) async throws -> (demands: [Demand], view: ClusterView) {
         var (demands, view) = ([Demand](), view)
         for (node, mark) in try await repositories.fencing.marks().sorted(by: { $0.key < $1.key }) {
-            for machine in try await repositories.moves.stranded(on: node, isConfirmed: mark.isConfirmed) {
+            for machine in try await repositories.moves.stranded(on: node, isConfirmed: mark.isConfirmed)
+            where machine.spec.task == nil {
                 do {
                     let found = try await demand(of: machine, after: mark, in: view)
                     var scheduler = Scheduler(found.view)

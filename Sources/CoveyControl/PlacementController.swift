@@ -1,6 +1,7 @@
 package import CoveyModel
 internal import CoveyScheduler
 package import CoveyStore
+internal import CoveyTelemetry
 package import Logging
 
 /// Gives queued VMs a node and capacity.
@@ -87,12 +88,20 @@ package struct PlacementController: Sendable {
                 if index >= Self.concurrency { try await group.next() }
                 group.addTask {
                     for machine in machines {
-                        try await attempt(machine) { _ = try await placements.bind(machine, to: node) }
+                        try await attempt(machine) { try await bind(machine, to: node) }
                     }
                 }
             }
             try await group.waitForAll()
         }
+    }
+
+    private func bind(_ machine: VirtualMachine, to node: NodeID) async throws {
+        let (isNew, created) = (machine.status.node == nil, machine.metadata.createdAt)
+        let span = machine.status.trace.flatMap { TraceSpan("schedule", parent: $0, from: min(created, now())) }
+        guard try await placements.bind(machine, to: node, trace: span?.traceparent) else { return }
+        span?.end(["covey.vm": machine.metadata.name, "covey.node.id": "\(node)"])
+        if isNew { Instrument.placementWait.observe(now().since(created)) }
     }
 
     private func postpone(_ machine: VirtualMachine, _ decision: Decision, _ verdicts: [NodeVerdict]) async throws {

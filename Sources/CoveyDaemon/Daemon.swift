@@ -106,8 +106,9 @@ package struct Daemon: Sendable {
             await member?.close()
             return .restart
         }
-        let repositories = try await Repositories.open(state.store, ids: ids, now: now)
         let nodeName = settings.nodeName ?? host.name
+        let telemetry = Telemetry(http: settings.remote.http, node: nodeName, logger: logger)
+        let repositories = try await Repositories.open(telemetry.measured(state.store), ids: ids, now: now)
         let cluster = try await pool.run { [settings, logger] in
             try LocalClusterHost(
                 membership, node: identity.node, settings: settings, repositories: repositories,
@@ -194,6 +195,7 @@ package struct Daemon: Sendable {
         let heartbeat = peers == nil ? nil : makeHeartbeat(of: identity.node, repositories, guardClient)
         machineHost.heartbeat = heartbeat
         let agent = NodeAgent(machineHost)
+        let history = UsageHistory(of: agent)
         try await agent.spool.sweep()
         let access = RegistryAccess(folder: paths.credentials, settings: registries)
         try await access.sweep(keeping: try await repositories.images.awaitedAccess())
@@ -204,7 +206,8 @@ package struct Daemon: Sendable {
         let server = try APIServer(
             settings: serverSettings(identity, host), repositories: repositories,
             gateway: LocalGateway(
-                agent: agent, reactor: reactor, registries: access, layers: layers, networks: networking.host,
+                agent: agent, history: history, reactor: reactor, registries: access, layers: layers,
+                networks: networking.host,
                 catalogs: machineHost.catalogs),
             ids: ids,
             storeConditions: { [configuration] in
@@ -215,7 +218,8 @@ package struct Daemon: Sendable {
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
         let report = NodeReport(
             identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: drivers, disks: disks,
-            supervisor: guardClient, network: networking.host, membership: membership, member: member)
+            supervisor: guardClient, network: networking.host, membership: membership, member: member,
+            http: settings.remote.http)
         let own = try await report.node(conditions, now: now())
         guard
             let registered = try await ifFound({
@@ -245,9 +249,10 @@ package struct Daemon: Sendable {
             logger: logger)
         loops += [
             { try await state.store.run() }, { try await state.store.compactRegularly() },
-            { try await controllers.run() }, { try await agent.run() },
+            { try await controllers.run() }, { try await agent.run() }, { try await history.run() },
             { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
+        loops += telemetry.loops(server, state)
         if let peers, let own = cluster.identity {
             let certificates = CertificateController(
                 host: cluster, identity: own, contact: contact, trust: repositories.trust, peers: peers,

@@ -12,6 +12,7 @@ internal import FoundationEssentials
 /// Reaches this node's own agent.
 package struct LocalGateway: NodeGateway {
     let agent: NodeAgent
+    let usageHistory: UsageHistory
     let reactor: Reactor
     let registries: RegistryAccess
     let layers: RegistryImages
@@ -20,13 +21,14 @@ package struct LocalGateway: NodeGateway {
 
     /// A gateway to an agent.
     package init(
-        agent: NodeAgent, reactor: Reactor, registries: RegistryAccess, layers: RegistryImages,
+        agent: NodeAgent, history: UsageHistory, reactor: Reactor, registries: RegistryAccess, layers: RegistryImages,
         networks: any NetworkHost = NoNetworks(), catalogs: any CatalogReader
     ) {
         self.catalogs = catalogs
         self.layers = layers
         self.networks = networks
         self.agent = agent
+        usageHistory = history
         self.reactor = reactor
         self.registries = registries
     }

@@ -1,5 +1,7 @@
 package import CoveyModel
+internal import CoveyServer
 internal import CoveySystem
+internal import FoundationEssentials
 internal import Glibc
 package import Logging
 internal import Synchronization
@@ -51,8 +53,9 @@ package final class LogSwitch: Sendable {
     }
 
     /// Writes to standard error what the switch lets through.
-    package func handler(_ label: String) -> any LogHandler {
-        SwitchedLogHandler(gate: self, base: StreamLogHandler(label: label, stream: LogStream(keeper: self)))
+    package func handler(_ label: String, format: LogFormat = .text) -> any LogHandler {
+        SwitchedLogHandler(
+            gate: self, format: format, base: StreamLogHandler(label: label, stream: LogStream(keeper: self)))
     }
 
     fileprivate func keep(_ text: String) {
@@ -79,6 +82,7 @@ private struct LogStream: TextOutputStream, Sendable {
 /// Lets through what its switch says at that moment; setting a level of its own does nothing.
 private struct SwitchedLogHandler: LogHandler {
     let gate: LogSwitch
+    let format: LogFormat
     var base: StreamLogHandler
 
     var logLevel: Logger.Level {
@@ -96,7 +100,20 @@ private struct SwitchedLogHandler: LogHandler {
         set { base[metadataKey: key] = newValue }
     }
 
-    func log(event: LogEvent) { base.log(event: event) }
+    func log(event: LogEvent) {
+        var event = event
+        event.metadata = ObservedCall.logMetadata.merging(event.metadata ?? [:]) { $1 }
+        guard format == .json else { return base.log(event: event) }
+        var fields = metadata.merging(event.metadata ?? [:]) { $1 }.mapValues(\.description)
+        (fields["time"], fields["level"], fields["message"]) = (
+            "\(Daemon.now())", event.level.rawValue, "\(event.message)"
+        )
+        if let error = event.error { fields["error"] = "\(error)" }
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        var stream = LogStream(keeper: gate)
+        if let line = try? encoder.encode(fields) { stream.write(String(decoding: line, as: UTF8.self) + "\n") }
+    }
 }
 
 extension LogLevel {

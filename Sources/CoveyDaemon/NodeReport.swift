@@ -16,6 +16,7 @@ struct NodeReport {
     let network: any NetworkHost
     let membership: Membership?
     let member: OwnMember?
+    let http: NodeAddress?
 
     func node(_ conditions: [Condition], now: Timestamp) async throws -> Node {
         var found: [DriverFacts] = []
@@ -36,7 +37,9 @@ struct NodeReport {
         status.features = ClusterFeature.supported
         status.hasNetworks = await network.facts().available
         status.disk = try HostReader.fileSystemSize(at: machines)
+        status.httpAddress = http
         if let membership {
+            if http?.isWildcard == true { status.httpAddress?.ip = membership.address.ip }
             status.address = membership.address
             status.voter = membership.votes(with: member)
             status.etcd = member?.votingEndpoint

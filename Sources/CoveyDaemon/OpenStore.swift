@@ -12,6 +12,8 @@ struct OpenStore: Sendable {
     let place: @Sendable () -> String
     /// What keeps it from serving, and for how long; nil for nothing.
     let trouble: @Sendable () -> (error: CoveyError, lasting: Duration)?
+    /// Its etcd members, as they were last seen; none for other stores.
+    let members: @Sendable () -> [(endpoint: String, isUp: Bool, isLeader: Bool)]
     /// Tells it which members its etcd has now; nothing for other stores.
     let follow: @Sendable ([EtcdEndpoint]) -> Void
     /// Closes it.
@@ -29,7 +31,7 @@ struct OpenStore: Sendable {
             let store = try await SQLiteStore.open(file)
             return OpenStore(
                 store: store, place: { "the file \(file)" }, trouble: { store.trouble },
-                follow: { _ in }, close: { try await store.close() })
+                members: { [] }, follow: { _ in }, close: { try await store.close() })
         }
         let etcd = if let member { member } else { try Self.address(address, folder) }
         let store = try await EtcdStore.open(etcd)
@@ -41,7 +43,9 @@ struct OpenStore: Sendable {
                     return "\(member.endpoint) \(version)\(member.isLeader ? ", leader" : "")"
                 }
                 return "\(etcd)\(members.isEmpty ? "" : " (\(members.joined(separator: "; ")))")"
-            }, trouble: { store.health.trouble }, follow: { store.follow($0) }, close: { await store.close() })
+            }, trouble: { store.health.trouble },
+            members: { store.health.members.map { ("\($0.endpoint)", $0.version != nil, $0.isLeader) } },
+            follow: { store.follow($0) }, close: { await store.close() })
     }
 
     private static func address(_ text: String, _ folder: String) throws -> EtcdAddress {

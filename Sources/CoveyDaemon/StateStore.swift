@@ -2,6 +2,7 @@ internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
+internal import CoveyTelemetry
 internal import Logging
 
 /// The store that a daemon was told to use, and that its root's state is kept in.
@@ -71,6 +72,17 @@ struct StateStore: Sendable {
 
     /// Closes it.
     func close() async throws { try await open.close() }
+
+    /// The health of its etcd members.
+    var metrics: [MetricFamily] {
+        var up = MetricFamily("covey_etcd_member_up", .gauge, "Whether the etcd member responds to this node.")
+        var leader = MetricFamily("covey_etcd_member_leader", .gauge, "Whether the etcd member is the leader.")
+        for member in open.members() {
+            up.add(member.isUp ? 1 : 0, ["member": member.endpoint])
+            leader.add(member.isUp && member.isLeader ? 1 : 0, ["member": member.endpoint])
+        }
+        return [up, leader]
+    }
 
     /// What people are to know of it, the first of them where its state is.
     func conditions(_ now: Timestamp) -> [Condition] {

@@ -3,8 +3,10 @@ package import CoveyModel
 package import CoveyStorage
 package import CoveyStore
 internal import CoveySystem
+package import CoveyTelemetry
 package import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
+internal import Hummingbird
 package import Logging
 internal import NIOPosix
 internal import Synchronization
@@ -124,9 +126,7 @@ package final class APIServer: Sendable {
         let (identity, remote) = (context.cluster?.identity, context.settings.remote)
         let addresses = [remote.listen, identity.flatMap { remote.covers($0.address) ? nil : $0.address }].compactMap(
             \.self)
-        let names = [remote.listen, identity?.address].compactMap { $0.map { "\($0.ip)" } } + remote.names
-        let listener = try TLSListener(
-            APICertificate(context.repositories.access, cache: context.access, names: names), node: identity)
+        let listener = try TLSListener(makeCertificate(), node: identity)
         var config = transportConfiguration
         config.connection.maxIdleTime = .seconds(1800)
         config.channelDebuggingCallbacks.onAcceptTCPConnection = listener.accepted
@@ -158,6 +158,25 @@ package final class APIServer: Sendable {
         }
     }
 
+    /// Serves health checks and metrics at `http.listen` until it is cancelled.
+    ///
+    /// - Parameter recorded: The metrics that are not read from the store or the node.
+    package func serveHTTP(
+        at address: NodeAddress, recorded: @escaping @Sendable () -> [MetricFamily]
+    ) async throws {
+        let router = Router(context: HTTPCall.self)
+        let gate = HTTPGate(authenticator: authenticator, limiter: limiter, audit: audit)
+        MonitoringRoutes(context: context, gate: gate, shutdown: shutdown, recorded: recorded).add(to: router)
+        try await HTTPListener(address: address, certificate: makeCertificate()).serve(router)
+    }
+
+    private func makeCertificate() -> APICertificate {
+        let remote = context.settings.remote
+        let addresses = [remote.listen, remote.http, context.cluster?.identity?.address].compactMap { $0?.ip }
+        return APICertificate(
+            context.repositories.access, cache: context.access, names: Set(addresses).map { "\($0)" } + remote.names)
+    }
+
     private static func serve(_ server: GRPCServer<HTTP2ServerTransport.Posix>, at address: NodeAddress) async throws {
         do { try await server.serveUntilCancelled() } catch {
             // The transport wraps a cancellation in an error of its own.
@@ -184,14 +203,14 @@ package final class APIServer: Sendable {
                 VirtualMachineService(context), ShellService(context), ConsoleService(context), ImageService(context),
                 RegistryService(context), KernelService(context),
                 CatalogService(context), VolumeService(context), NetworkService(context), SnapshotService(context),
-                PoolService(context),
+                PoolService(context), TaskService(context),
                 OperationService(context),
                 MonitoringService(context), NodeService(context), SystemService(context), StreamService(context),
                 EventService(context), HealthService(health),
                 ClusterService(context: context), ReflectionService(descriptors),
                 TenantService(repositories: context.repositories), AuthService(context: context),
                 TokenService(context: context), RoleService(context: context),
-            ] + auditing + extra, interceptors: [chain])
+            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain])
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {

@@ -107,13 +107,18 @@ struct Page<Item: Sendable>: Sendable {
     ///   - token: The key behind which the page begins; empty for the first.
     ///   - size: At most so many; 0 for as many as fit.
     init(_ all: [Item], size: Int32, token: String, key: (Item) -> String) throws(CoveyError) {
-        guard size >= 0 else { throw CoveyError(.invalid, "page_size is negative") }
-        let count = size == 0 ? Page.largest : min(Int(size), Page.largest)
+        let count = try Page.size(size)
         let rest = all.map { (key: key($0), item: $0) }.filter { token.isEmpty || $0.key > token }.sorted {
             $0.key < $1.key
         }
         items = rest.prefix(count).map(\.item)
         next = rest.count > count ? rest[count - 1].key : ""
+    }
+
+    /// How many items a request's `page_size` means.
+    static func size(_ asked: Int32) throws(CoveyError) -> Int {
+        guard asked >= 0 else { throw CoveyError(.invalid, "page_size is negative") }
+        return asked == 0 ? largest : min(Int(asked), largest)
     }
 }
 

@@ -16,3 +16,11 @@ package struct LogSetting: Hashable, Codable, Sendable {
         self.configured = configured
     }
 }
+
+/// How a daemon writes its log.
+package enum LogFormat: String, CaseIterable, Sendable {
+    /// Lines for people.
+    case text
+    /// One JSON object per line.
+    case json
+}

@@ -56,7 +56,7 @@ struct DaemonCommand: AsyncParsableCommand {
         let resolved = try load()
         let settings = try Self.settings(resolved.configuration)
         let log = LogSwitch(resolved.configuration.logLevel)
-        LoggingSystem.bootstrap { log.handler($0) }
+        LoggingSystem.bootstrap { log.handler($0, format: resolved.configuration.logFormat) }
         let logger = Logger(label: "covey")
         // Files say their mode themselves, and images are built from files that others may read.
         umask(0o022)

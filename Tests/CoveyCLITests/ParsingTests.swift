@@ -30,6 +30,9 @@ import Testing
         ["role", "create", "r", "--allow", "vm:*"], ["role", "inspect", "r"], ["role", "rm", "r"],
         ["role", "grant", "r", "user:u"], ["role", "revoke", "r", "user:u"], ["image", "share", "nginx"],
         ["kernel", "share", "--off", "debian"],
+        ["task", "run", "busybox", "--", "true"], ["task", "ls"], ["task", "inspect", "t"], ["task", "logs", "t"],
+        ["task", "wait", "t"], ["task", "cancel", "t"], ["task", "retry", "t"], ["task", "cp", "t", "."],
+        ["task", "rm", "t"],
         ["cluster", "rotate-ca"], ["cluster", "hold", "15m"],
         ["node", "rm", "a"], ["cluster", "init", "--advertise", "10.0.0.1"],
         ["cluster", "join", "--advertise", "10.0.0.2", "--token", "-"], ["cluster", "leave"], ["cluster", "status"],
@@ -106,7 +109,7 @@ import Testing
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
-                    "role",
+                    "role", "task",
                 ]
                 .contains(
                     words[0])

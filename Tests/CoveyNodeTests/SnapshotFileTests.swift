@@ -120,32 +120,38 @@ import Testing
 
     @Test("a mutated file gives the original content or an error, and only the expected files")
     func fileFuzz() async throws {
+        // A long run would outlast the rig's deadline.
+        let original = Mutex<[UInt8]>([])
         try await Rig.with { rig in
             try rig.start()
-            let path = try await exported(rig)
-            let (folder, names) = ("\(rig.folder)/fuzz", SnapshotArchive.files(hasMemory: true))
-            let machine = MachineSource(machine: Rig.ids.next(VirtualMachine.self), name: "web")
-            let (id, node) = (Rig.ids.next(Snapshot.self), rig.node)
-            try await BlockingPool().run { cancellation in
-                for input in Fuzzer([try readFile(path)], rounds: 400) {
-                    try makeFolder("\(folder)/files")
-                    let file = try openFile("\(folder)/input", [.writeOnly, .create])
-                    try writeAll(file.raw, input.withTarChecksums)
-                    do {
-                        let snapshot = try SnapshotArchive.manifest(of: "\(folder)/input").arrival(
-                            id, name: nil, tenant: .standard, of: machine, on: node)
-                        #expect(snapshot.metadata.id == id && snapshot.status.node == node, "\(input)")
-                        try SnapshotArchive.unpack("\(folder)/input", names, into: "\(folder)/files", cancellation)
-                        #expect(try readText("\(folder)/files/disk") == Self.text, "\(input)")
-                    } catch let error as CoveyError {
-                        #expect(
-                            [.corrupt, .invalid, .unsupported, .exhausted].contains(error.code), "\(input): \(error)")
-                        #expect(!input.isOriginal, "\(error)")
-                    }
-                    #expect(try Set(listFolder("\(folder)/files")).isSubset(of: names), "\(input)")
-                    #expect(try listFolder(folder) == ["files", "input"], "\(input)")
-                    try removeTree(folder)
+            let bytes = try readFile(try await exported(rig))
+            original.withLock { $0 = bytes }
+        }
+        let (folder, names) = (
+            "/tmp/covey-fuzz-\(UInt64.random(in: .min ... .max))", SnapshotArchive.files(hasMemory: true)
+        )
+        defer { try? removeTree(folder) }
+        let machine = MachineSource(machine: Rig.ids.next(VirtualMachine.self), name: "web")
+        let (id, node) = (Rig.ids.next(Snapshot.self), Rig.ids.next(Node.self))
+        try await BlockingPool().run { cancellation in
+            for input in Fuzzer([original.withLock { $0 }], rounds: 400) {
+                try makeFolder("\(folder)/files")
+                let file = try openFile("\(folder)/input", [.writeOnly, .create])
+                try writeAll(file.raw, input.withTarChecksums)
+                do {
+                    let snapshot = try SnapshotArchive.manifest(of: "\(folder)/input").arrival(
+                        id, name: nil, tenant: .standard, of: machine, on: node)
+                    #expect(snapshot.metadata.id == id && snapshot.status.node == node, "\(input)")
+                    try SnapshotArchive.unpack("\(folder)/input", names, into: "\(folder)/files", cancellation)
+                    #expect(try readText("\(folder)/files/disk") == Self.text, "\(input)")
+                } catch let error as CoveyError {
+                    #expect(
+                        [.corrupt, .invalid, .unsupported, .exhausted].contains(error.code), "\(input): \(error)")
+                    #expect(!input.isOriginal, "\(error)")
                 }
+                #expect(try Set(listFolder("\(folder)/files")).isSubset(of: names), "\(input)")
+                #expect(try listFolder(folder) == ["files", "input"], "\(input)")
+                try removeTree(folder)
             }
         }
     }

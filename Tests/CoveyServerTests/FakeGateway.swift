@@ -264,4 +264,20 @@ final class FakeGateway: NodeGateway {
         guard let next else { throw CoveyError(.conflict, "vm \(machine.metadata.name) does not run") }
         return next
     }
+
+    func history(on node: NodeID, of machine: VirtualMachine?) async throws -> [UsageSample] {
+        [UsageSample(at: Timestamp(milliseconds: 1000))]
+    }
+
+    func samples(on node: NodeID) async throws -> [MachineID: UsageSample] { [:] }
+
+    func taskLog(
+        on node: NodeID, _ task: BatchTask, _ attempt: TaskAttempt, from start: TaskLogPosition, follow: Bool,
+        output: @escaping @Sendable (TaskLogChunk) async throws -> Void
+    ) async throws {}
+
+    func taskFile(
+        on node: NodeID, _ index: Int, of task: BatchTask, _ attempt: TaskAttempt,
+        output: @escaping @Sendable ([UInt8]) async throws -> Void
+    ) async throws {}
 }

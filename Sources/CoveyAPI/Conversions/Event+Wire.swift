@@ -77,6 +77,7 @@ extension EventReason: WireEnumeration {
         case .joinRefused: .joinRefused
         case .migrated: .migrated
         case .failover: .failover
+        case .taskFailed: .taskFailed
         }
     }
 }

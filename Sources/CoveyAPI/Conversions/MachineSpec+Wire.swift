@@ -48,6 +48,7 @@ extension Covey_V1_MachineSpec {
         if let fork = model.fork { self.fork = Covey_V1_MachineFork(fork) }
         if let schedule = model.snapshots { snapshots = Covey_V1_SnapshotSchedule(schedule) }
         if let pool = model.pool { self.pool = pool.description }
+        if let task = model.task { self.task = Covey_V1_TaskAssignment(task) }
         if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
         if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
         if let idle = model.idleStopMilliseconds { idleStopMilliseconds = idle }
@@ -101,6 +102,7 @@ extension MachineSpec {
         if message.hasFork { fork = try ForkRequest(message.fork) }
         if message.hasSnapshots { snapshots = try SnapshotSchedule(message.snapshots) }
         if message.hasPool { pool = try PoolID(wire: message.pool, "spec.pool") }
+        if message.hasTask { task = try TaskAssignment(message.task) }
         if message.hasHealth { health = try HealthCheck(message.health, "spec.health") }
         if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
         if message.hasIdleStopMilliseconds { idleStopMilliseconds = message.idleStopMilliseconds }

@@ -41,6 +41,7 @@ extension Covey_V1_Node {
         if let count = model.status.machines { status.machines = Int64(count) }
         status.voter = model.status.voter
         status.features = model.status.features
+        if let address = model.status.httpAddress { status.httpAddress = Covey_V1_NodeAddress(address) }
         if let endpoint = model.status.etcd { status.etcd = endpoint }
         spec = Covey_V1_NodeSpec(model.spec)
     }
@@ -90,6 +91,7 @@ extension Node {
         if message.status.hasMachines { status.machines = try Int(wire: message.status.machines, "status.machines") }
         status.voter = message.status.voter
         status.features = message.status.features
+        if message.status.hasHTTPAddress { status.httpAddress = try NodeAddress(message.status.httpAddress) }
         if message.status.hasEtcd { status.etcd = message.status.etcd }
         spec = NodeSpec(message.spec)
     }

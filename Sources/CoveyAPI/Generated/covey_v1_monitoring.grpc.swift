@@ -100,6 +100,32 @@ package enum Covey_V1_Monitoring: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "NodeHistory" metadata.
+        package enum NodeHistory: Sendable {
+            /// Request type for "NodeHistory".
+            package typealias Input = Covey_V1_NodeHistoryRequest
+            /// Response type for "NodeHistory".
+            package typealias Output = Covey_V1_UsageHistory
+            /// Descriptor for "NodeHistory".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Monitoring"),
+                method: "NodeHistory",
+                type: .unary
+            )
+        }
+        /// Namespace for "MachineHistory" metadata.
+        package enum MachineHistory: Sendable {
+            /// Request type for "MachineHistory".
+            package typealias Input = Covey_V1_MachineHistoryRequest
+            /// Response type for "MachineHistory".
+            package typealias Output = Covey_V1_UsageHistory
+            /// Descriptor for "MachineHistory".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Monitoring"),
+                method: "MachineHistory",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Monitoring" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Version.descriptor,
@@ -107,7 +133,9 @@ package enum Covey_V1_Monitoring: Sendable {
             Leaks.descriptor,
             PurgeLeak.descriptor,
             Usage.descriptor,
-            ListNodes.descriptor
+            ListNodes.descriptor,
+            NodeHistory.descriptor,
+            MachineHistory.descriptor
         ]
     }
 }
@@ -241,6 +269,42 @@ extension Covey_V1_Monitoring {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ListNodesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListNodesResponse>
+
+        /// Handle the "NodeHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_NodeHistoryRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_UsageHistory` messages.
+        func nodeHistory(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_NodeHistoryRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_UsageHistory>
+
+        /// Handle the "MachineHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a VM's usage on its node.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_MachineHistoryRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_UsageHistory` messages.
+        func machineHistory(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_MachineHistoryRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_UsageHistory>
     }
 
     /// Service protocol for the "covey.v1.Monitoring" service.
@@ -358,6 +422,42 @@ extension Covey_V1_Monitoring {
             request: GRPCCore.ServerRequest<Covey_V1_ListNodesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListNodesResponse>
+
+        /// Handle the "NodeHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_NodeHistoryRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_UsageHistory` message.
+        func nodeHistory(
+            request: GRPCCore.ServerRequest<Covey_V1_NodeHistoryRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_UsageHistory>
+
+        /// Handle the "MachineHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a VM's usage on its node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MachineHistoryRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_UsageHistory` message.
+        func machineHistory(
+            request: GRPCCore.ServerRequest<Covey_V1_MachineHistoryRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_UsageHistory>
     }
 
     /// Simple service protocol for the "covey.v1.Monitoring" service.
@@ -473,6 +573,42 @@ extension Covey_V1_Monitoring {
             request: Covey_V1_ListNodesRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ListNodesResponse
+
+        /// Handle the "NodeHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_NodeHistoryRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_UsageHistory` to respond with.
+        func nodeHistory(
+            request: Covey_V1_NodeHistoryRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_UsageHistory
+
+        /// Handle the "MachineHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a VM's usage on its node.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_MachineHistoryRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_UsageHistory` to respond with.
+        func machineHistory(
+            request: Covey_V1_MachineHistoryRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_UsageHistory
     }
 }
 
@@ -546,6 +682,28 @@ extension Covey_V1_Monitoring.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Monitoring.Method.NodeHistory.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_NodeHistoryRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_UsageHistory>(),
+            handler: { request, context in
+                try await self.nodeHistory(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Monitoring.Method.MachineHistory.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_MachineHistoryRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_UsageHistory>(),
+            handler: { request, context in
+                try await self.machineHistory(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -612,6 +770,28 @@ extension Covey_V1_Monitoring.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListNodesResponse> {
         let response = try await self.listNodes(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func nodeHistory(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_NodeHistoryRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_UsageHistory> {
+        let response = try await self.nodeHistory(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func machineHistory(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_MachineHistoryRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_UsageHistory> {
+        let response = try await self.machineHistory(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -693,6 +873,32 @@ extension Covey_V1_Monitoring.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListNodesResponse> {
         return GRPCCore.ServerResponse<Covey_V1_ListNodesResponse>(
             message: try await self.listNodes(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func nodeHistory(
+        request: GRPCCore.ServerRequest<Covey_V1_NodeHistoryRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_UsageHistory> {
+        return GRPCCore.ServerResponse<Covey_V1_UsageHistory>(
+            message: try await self.nodeHistory(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func machineHistory(
+        request: GRPCCore.ServerRequest<Covey_V1_MachineHistoryRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_UsageHistory> {
+        return GRPCCore.ServerResponse<Covey_V1_UsageHistory>(
+            message: try await self.machineHistory(
                 request: request.message,
                 context: context
             ),
@@ -846,6 +1052,52 @@ extension Covey_V1_Monitoring {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListNodesResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListNodesResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "NodeHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_NodeHistoryRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_NodeHistoryRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_UsageHistory` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func nodeHistory<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_NodeHistoryRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_NodeHistoryRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_UsageHistory>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "MachineHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a VM's usage on its node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MachineHistoryRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_MachineHistoryRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_UsageHistory` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func machineHistory<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_MachineHistoryRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_MachineHistoryRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_UsageHistory>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1068,6 +1320,74 @@ extension Covey_V1_Monitoring {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "NodeHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_NodeHistoryRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_NodeHistoryRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_UsageHistory` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func nodeHistory<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_NodeHistoryRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_NodeHistoryRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_UsageHistory>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Monitoring.Method.NodeHistory.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "MachineHistory" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the last hour of a VM's usage on its node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_MachineHistoryRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_MachineHistoryRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_UsageHistory` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func machineHistory<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_MachineHistoryRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_MachineHistoryRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_UsageHistory>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Monitoring.Method.MachineHistory.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1243,6 +1563,64 @@ extension Covey_V1_Monitoring.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListNodesRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListNodesResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "NodeHistory" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_NodeHistoryRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func nodeHistory<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_NodeHistoryRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.nodeHistory(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_NodeHistoryRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UsageHistory>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "MachineHistory" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the last hour of a VM's usage on its node.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_MachineHistoryRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func machineHistory<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_MachineHistoryRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.machineHistory(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_MachineHistoryRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UsageHistory>(),
             options: options,
             onResponse: handleResponse
         )
@@ -1444,6 +1822,72 @@ extension Covey_V1_Monitoring.ClientProtocol {
             metadata: metadata
         )
         return try await self.listNodes(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "NodeHistory" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the last hour of a node's usage, ending with a sample of this moment.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func nodeHistory<Result>(
+        _ message: Covey_V1_NodeHistoryRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_NodeHistoryRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.nodeHistory(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "MachineHistory" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the last hour of a VM's usage on its node.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func machineHistory<Result>(
+        _ message: Covey_V1_MachineHistoryRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_UsageHistory>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_MachineHistoryRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.machineHistory(
             request: request,
             options: options,
             onResponse: handleResponse

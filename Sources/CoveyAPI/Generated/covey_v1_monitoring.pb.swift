@@ -542,6 +542,16 @@ package nonisolated struct Covey_V1_NodeStatus: @unchecked Sendable {
     set {_uniqueStorage()._features = newValue}
   }
 
+  /// Where it serves health checks and metrics.
+  package var httpAddress: Covey_V1_NodeAddress {
+    get {_storage._httpAddress ?? Covey_V1_NodeAddress()}
+    set {_uniqueStorage()._httpAddress = newValue}
+  }
+  /// Returns true if `httpAddress` has been explicitly set.
+  package var hasHTTPAddress: Bool {_storage._httpAddress != nil}
+  /// Clears the value of `httpAddress`. Subsequent reads from it will return its default value.
+  package mutating func clearHTTPAddress() {_uniqueStorage()._httpAddress = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -715,6 +725,80 @@ package nonisolated struct Covey_V1_ListNodesResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+package nonisolated struct Covey_V1_NodeHistoryRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Default: the node that is called.
+  package var name: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_MachineHistoryRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var name: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A sample every 30 seconds, the oldest first. A daemon that restarts begins again.
+package nonisolated struct Covey_V1_UsageHistory: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var samples: [Covey_V1_UsageSample] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// All but the memory are counters, which restart with a VM's run. A node has only CPU and memory.
+package nonisolated struct Covey_V1_UsageSample: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var at: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_at ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_at = newValue}
+  }
+  /// Returns true if `at` has been explicitly set.
+  package var hasAt: Bool {self._at != nil}
+  /// Clears the value of `at`. Subsequent reads from it will return its default value.
+  package mutating func clearAt() {self._at = nil}
+
+  package var cpuNanoseconds: UInt64 = 0
+
+  package var memoryBytes: UInt64 = 0
+
+  package var diskReadBytes: UInt64 = 0
+
+  package var diskWrittenBytes: UInt64 = 0
+
+  package var receivedBytes: UInt64 = 0
+
+  package var sentBytes: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -1103,7 +1187,7 @@ nonisolated extension Covey_V1_DriverFacts: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0\u{1}features\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0\u{1}features\0\u{3}http_address\0")
 
   fileprivate class _StorageClass {
     var _instance: String = String()
@@ -1124,6 +1208,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
     var _voter: Bool = false
     var _etcd: String? = nil
     var _features: [String] = []
+    var _httpAddress: Covey_V1_NodeAddress? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1152,6 +1237,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       _voter = source._voter
       _etcd = source._etcd
       _features = source._features
+      _httpAddress = source._httpAddress
     }
   }
 
@@ -1188,6 +1274,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         case 405: try { try decoder.decodeSingularBoolField(value: &_storage._voter) }()
         case 406: try { try decoder.decodeSingularStringField(value: &_storage._etcd) }()
         case 407: try { try decoder.decodeRepeatedStringField(value: &_storage._features) }()
+        case 408: try { try decoder.decodeSingularMessageField(value: &_storage._httpAddress) }()
         default: break
         }
       }
@@ -1254,6 +1341,9 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       if !_storage._features.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._features, fieldNumber: 407)
       }
+      try { if let v = _storage._httpAddress {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 408)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1281,6 +1371,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         if _storage._voter != rhs_storage._voter {return false}
         if _storage._etcd != rhs_storage._etcd {return false}
         if _storage._features != rhs_storage._features {return false}
+        if _storage._httpAddress != rhs_storage._httpAddress {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -1651,6 +1742,165 @@ nonisolated extension Covey_V1_ListNodesResponse: SwiftProtobuf.Message, SwiftPr
   package static func ==(lhs: Covey_V1_ListNodesResponse, rhs: Covey_V1_ListNodesResponse) -> Bool {
     if lhs.items != rhs.items {return false}
     if lhs.nextPageToken != rhs.nextPageToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_NodeHistoryRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".NodeHistoryRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_NodeHistoryRequest, rhs: Covey_V1_NodeHistoryRequest) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_MachineHistoryRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MachineHistoryRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_MachineHistoryRequest, rhs: Covey_V1_MachineHistoryRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_UsageHistory: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".UsageHistory"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}samples\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.samples) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.samples.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.samples, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_UsageHistory, rhs: Covey_V1_UsageHistory) -> Bool {
+    if lhs.samples != rhs.samples {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_UsageSample: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".UsageSample"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}at\0\u{3}cpu_nanoseconds\0\u{3}memory_bytes\0\u{3}disk_read_bytes\0\u{3}disk_written_bytes\0\u{3}received_bytes\0\u{3}sent_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._at) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.cpuNanoseconds) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.memoryBytes) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.diskReadBytes) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.diskWrittenBytes) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.receivedBytes) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.sentBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._at {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.cpuNanoseconds != 0 {
+      try visitor.visitSingularUInt64Field(value: self.cpuNanoseconds, fieldNumber: 2)
+    }
+    if self.memoryBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.memoryBytes, fieldNumber: 3)
+    }
+    if self.diskReadBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.diskReadBytes, fieldNumber: 4)
+    }
+    if self.diskWrittenBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.diskWrittenBytes, fieldNumber: 5)
+    }
+    if self.receivedBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.receivedBytes, fieldNumber: 6)
+    }
+    if self.sentBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sentBytes, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_UsageSample, rhs: Covey_V1_UsageSample) -> Bool {
+    if lhs._at != rhs._at {return false}
+    if lhs.cpuNanoseconds != rhs.cpuNanoseconds {return false}
+    if lhs.memoryBytes != rhs.memoryBytes {return false}
+    if lhs.diskReadBytes != rhs.diskReadBytes {return false}
+    if lhs.diskWrittenBytes != rhs.diskWrittenBytes {return false}
+    if lhs.receivedBytes != rhs.receivedBytes {return false}
+    if lhs.sentBytes != rhs.sentBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

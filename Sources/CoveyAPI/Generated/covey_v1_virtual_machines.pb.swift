@@ -770,6 +770,45 @@ package nonisolated struct Covey_V1_Program: Sendable {
   fileprivate var _user: String? = nil
 }
 
+/// What a VM runs for a task.
+package nonisolated struct Covey_V1_TaskAssignment: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The task's ID.
+  package var task: String = String()
+
+  package var attempt: Int64 = 0
+
+  package var program: Covey_V1_Program {
+    get {_program ?? Covey_V1_Program()}
+    set {_program = newValue}
+  }
+  /// Returns true if `program` has been explicitly set.
+  package var hasProgram: Bool {self._program != nil}
+  /// Clears the value of `program`. Subsequent reads from it will return its default value.
+  package mutating func clearProgram() {self._program = nil}
+
+  package var timeoutMilliseconds: Int64 {
+    get {_timeoutMilliseconds ?? 0}
+    set {_timeoutMilliseconds = newValue}
+  }
+  /// Returns true if `timeoutMilliseconds` has been explicitly set.
+  package var hasTimeoutMilliseconds: Bool {self._timeoutMilliseconds != nil}
+  /// Clears the value of `timeoutMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearTimeoutMilliseconds() {self._timeoutMilliseconds = nil}
+
+  package var collect: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _program: Covey_V1_Program? = nil
+  fileprivate var _timeoutMilliseconds: Int64? = nil
+}
+
 package nonisolated struct Covey_V1_VirtualMachine: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1175,6 +1214,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   package var hasPlacement: Bool {_storage._placement != nil}
   /// Clears the value of `placement`. Subsequent reads from it will return its default value.
   package mutating func clearPlacement() {_uniqueStorage()._placement = nil}
+
+  /// The attempt that it runs. Such a VM starts once, and is deleted when it has stopped.
+  package var task: Covey_V1_TaskAssignment {
+    get {_storage._task ?? Covey_V1_TaskAssignment()}
+    set {_uniqueStorage()._task = newValue}
+  }
+  /// Returns true if `task` has been explicitly set.
+  package var hasTask: Bool {_storage._task != nil}
+  /// Clears the value of `task`. Subsequent reads from it will return its default value.
+  package mutating func clearTask() {_uniqueStorage()._task = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4272,6 +4321,60 @@ nonisolated extension Covey_V1_Program: SwiftProtobuf.Message, SwiftProtobuf._Me
   }
 }
 
+nonisolated extension Covey_V1_TaskAssignment: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".TaskAssignment"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}task\0\u{1}attempt\0\u{1}program\0\u{3}timeout_milliseconds\0\u{1}collect\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.task) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.attempt) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._program) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self._timeoutMilliseconds) }()
+      case 5: try { try decoder.decodeRepeatedStringField(value: &self.collect) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.task.isEmpty {
+      try visitor.visitSingularStringField(value: self.task, fieldNumber: 1)
+    }
+    if self.attempt != 0 {
+      try visitor.visitSingularInt64Field(value: self.attempt, fieldNumber: 2)
+    }
+    try { if let v = self._program {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._timeoutMilliseconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+    } }()
+    if !self.collect.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.collect, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_TaskAssignment, rhs: Covey_V1_TaskAssignment) -> Bool {
+    if lhs.task != rhs.task {return false}
+    if lhs.attempt != rhs.attempt {return false}
+    if lhs._program != rhs._program {return false}
+    if lhs._timeoutMilliseconds != rhs._timeoutMilliseconds {return false}
+    if lhs.collect != rhs.collect {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VirtualMachine"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}metadata\0\u{1}spec\0\u{1}status\0")
@@ -4318,7 +4421,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4369,6 +4472,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _pool: String? = nil
     var _runtime: Covey_V1_RuntimeOptions? = nil
     var _placement: Covey_V1_Placement? = nil
+    var _task: Covey_V1_TaskAssignment? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4427,6 +4531,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _pool = source._pool
       _runtime = source._runtime
       _placement = source._placement
+      _task = source._task
     }
   }
 
@@ -4493,6 +4598,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 313: try { try decoder.decodeSingularStringField(value: &_storage._pool) }()
         case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
+        case 401: try { try decoder.decodeSingularMessageField(value: &_storage._task) }()
         default: break
         }
       }
@@ -4649,6 +4755,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._placement {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
       } }()
+      try { if let v = _storage._task {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 401)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4706,6 +4815,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._pool != rhs_storage._pool {return false}
         if _storage._runtime != rhs_storage._runtime {return false}
         if _storage._placement != rhs_storage._placement {return false}
+        if _storage._task != rhs_storage._task {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -31,8 +31,8 @@ struct Invocation {
         words = Array(rest)
     }
 
-    /// Whether it is `run` or `vm create`.
-    var createsMachine: Bool { path == ["run"] || path == ["vm", "create"] }
+    /// Whether it is `run`, `vm create` or `task run`.
+    var createsMachine: Bool { [["run"], ["vm", "create"], ["task", "run"]].contains(path) }
 
     /// Whether a command for the guest follows the image or the VM.
     var takesCommand: Bool { createsMachine || path == ["exec"] || path == ["ssh"] }
@@ -76,7 +76,7 @@ struct Invocation {
                 let isEmpty = word.hasSuffix("=") && table.takesValue[String(word.dropLast())] == true
                 own += isEmpty ? [String(word.dropLast()), ""] : Array(rest.prefix(count + 1))
                 rest = rest.dropFirst(count + 1)
-                if word == "--pool" || word.hasPrefix("--pool=") { hasPool = true }
+                if ["--pool", "--snapshot"].contains(word.prefix { $0 != "=" }) { hasPool = true }
             } else if word.hasPrefix("-"), !hasTarget || !createsMachine {
                 guard let parts = table.detachingValue(word) else { break }
                 own += parts

@@ -64,6 +64,22 @@ struct Copying: Sendable {
 
     /// From a machine to the host.
     func fetch(_ machine: String, _ path: String, to destination: String) async throws {
+        try await unpack(to: destination) { write in
+            try await client.pack(machine, packWish(path)) { piece in
+                switch piece {
+                case .bytes(let bytes): try await write(bytes)
+                case .note(let note): progress.note(note)
+                case .end: return
+                }
+            }
+        }
+    }
+
+    /// Unpacks on the host the archive that `source` writes.
+    func unpack(
+        to destination: String,
+        from source: @Sendable (@escaping @Sendable ([UInt8]) async throws -> Void) async throws -> Void
+    ) async throws {
         let pipe = try ArchivePipe()
         let (progress, options) = (progress, Unpacker.Options(isExact: isExact))
         async let unpacked: CoveyError? = pool.run {
@@ -78,15 +94,7 @@ struct Copying: Sendable {
                 return CoveyError.wrapping(error)
             }
         }
-        let fetched = await outcome {
-            try await client.pack(machine, packWish(path)) { piece in
-                switch piece {
-                case .bytes(let bytes): try await pipe.stream.write(bytes)
-                case .note(let note): progress.note(note)
-                case .end: return
-                }
-            }
-        }
+        let fetched = await outcome { try await source { try await pipe.stream.write($0) } }
         pipe.stream.shutdown()
         try judge(local: try await unpacked, remote: fetched)
     }

@@ -3,6 +3,9 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
     /// What is acted on.
     package enum Kind: String, Hashable, Sendable, CaseIterable {
         case vm, image, kernel, volume, network, snapshot, pool, operation, event, token, role, audit, tenant, node
+        case task
+        /// The Prometheus metrics, which describe all tenants.
+        case metrics
         /// Networks that reach the host or other tenants, chosen address blocks, and pulls from any address.
         case hostNetwork = "host-network"
         /// Published ports outside ``Permission/tenantPorts``.
@@ -18,11 +21,11 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
 
         /// What a tenant runs.
         package static let workloads: [Kind] = [
-            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .operation, .event,
+            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .operation, .event,
         ]
 
         /// The verbs that it has.
-        package var verbs: [Verb] { rawValue.hasPrefix("host-") ? [.use] : Verb.allCases }
+        package var verbs: [Verb] { rawValue.hasPrefix("host-") ? [.use] : self == .metrics ? [.read] : Verb.allCases }
     }
 
     /// What is done.
@@ -44,7 +47,7 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
     package var description: String { "\(kind.rawValue):\(verb.rawValue)" }
 
     /// Whether it counts only if it is granted for all tenants.
-    package var isClusterWide: Bool { kind == .node || kind == .tenant && verb != .read }
+    package var isClusterWide: Bool { kind == .node || kind == .metrics || kind == .tenant && verb != .read }
 
     package static func < (a: Permission, b: Permission) -> Bool { a.description < b.description }
 
@@ -59,7 +62,8 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
             throw CoveyError(
                 .invalid, "\"\(text.prefix(64))\" is not a permission",
                 remedy: "write KIND:VERB. Kinds: \(Kind.allCases.map(\.rawValue).joined(separator: ", ")). "
-                    + "Verbs: \(Verb.allCases.map(\.rawValue).joined(separator: ", ")); host- kinds have only use")
+                    + "Verbs: \(Verb.allCases.map(\.rawValue).joined(separator: ", ")); host- kinds have only use, metrics only read"
+            )
         }
         return found
     }

@@ -1,6 +1,6 @@
 /// Something that a quota limits.
 package enum QuotaItem: String, Sendable, CaseIterable {
-    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, vmsPerNode, priority
+    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, vmsPerNode, priority
 
     /// Whether a tenant's usage of it is a sum over its resources.
     package var isCounted: Bool { self != .vmsPerNode && self != .priority }

@@ -39,6 +39,8 @@ package struct RemoteAccess: Hashable, Sendable {
 
     /// Where it listens, beside the port that a node of a cluster always has.
     package var listen: NodeAddress?
+    /// Where health checks and metrics are served; nil is nowhere.
+    package var http: NodeAddress?
     /// Further DNS names and addresses for the server's certificate.
     package var names: [String] = []
     /// What one subject may ask.
@@ -55,4 +57,11 @@ package struct RemoteAccess: Hashable, Sendable {
         if case .v4 = address.ip, "\(listen.ip)" == "0.0.0.0" { return true }
         return listen.ip == address.ip || "\(listen.ip)" == "::"
     }
+}
+
+extension NodeAddress {
+    /// Whether only this host can connect to it.
+    package var isLoopback: Bool { if case .v4(let address) = ip { address.isLoopback } else { "\(ip)" == "::1" } }
+    /// Whether it stands for all addresses of a host.
+    package var isWildcard: Bool { ["0.0.0.0", "::"].contains("\(ip)") }
 }

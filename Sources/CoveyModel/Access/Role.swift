@@ -37,7 +37,7 @@ package struct Role: Hashable, Codable, Sendable {
         func all(_ kinds: [Permission.Kind]) -> [Permission] {
             kinds.flatMap { kind in kind.verbs.map { Permission(kind, $0) } }
         }
-        let viewer = (Permission.Kind.workloads + [.tenant, .node]).map { Permission($0, .read) }
+        let viewer = (Permission.Kind.workloads + [.tenant, .node, .metrics]).map { Permission($0, .read) }
         let worker = viewer + all(Permission.Kind.workloads)
         let admin = worker + all([.token, .role]) + [Permission(.audit, .read)]
         return [

@@ -92,12 +92,14 @@ package enum EventReason: String, Codable, Sendable, CaseIterable {
     case migrated
     /// A node was declared lost, or a VM was restarted elsewhere because of that.
     case failover
+    /// A task has failed for good.
+    case taskFailed
 
     /// Whether somebody should look.
     package var isWarning: Bool {
         switch self {
         case .crashed, .restarting, .startFailed, .imageFailed, .operationFailed, .egressDenied, .unhealthy,
-            .expiring, .joinRefused, .failover:
+            .expiring, .joinRefused, .failover, .taskFailed:
             true
         case .created, .scheduled, .started, .ready, .stopped, .deleted, .imageReady, .volumeAttached,
             .volumeDetached, .conditionChanged, .paused, .resumed, .healthy, .idle, .migrated:

@@ -98,6 +98,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var placement: Placement?
     /// The most recent request to move it.
     package var migration: MigrationRequest?
+    /// The attempt that it runs. Such a VM starts once, and is deleted when it has stopped.
+    package var task: TaskAssignment?
 
     /// Creates a spec with the defaults of `covey vm create`.
     package init(

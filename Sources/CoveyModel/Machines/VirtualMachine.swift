@@ -242,6 +242,8 @@ package struct MachineStatus: Hashable, Codable, Sendable {
     package var migrated: MigrationOutcome?
     /// Its latest change of node; nil if it is on its first.
     package var move: MachineMove?
+    /// The W3C trace context of the last step of its creation, until it is ready for the first time.
+    package var trace: String?
 
     /// The status of a machine that was just made.
     package init(phase: MachinePhase = .pending) {

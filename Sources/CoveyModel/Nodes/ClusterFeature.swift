@@ -6,6 +6,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case liveMigration = "live-migration"
     case quotas
     case access
+    case tasks
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

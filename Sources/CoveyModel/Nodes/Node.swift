@@ -82,6 +82,8 @@ package struct NodeStatus: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var voter = false
     /// The client endpoint of its etcd member.
     package var etcd: String?
+    /// Where it serves HTTP; nil is nowhere.
+    package var httpAddress: NodeAddress?
     /// The names of its ``ClusterFeature``s, which may include ones that this version does not know.
     @EmptyWhenAbsent package var features: [String] = []
     /// The sum of its VMs' reservations. The server adds it; it is not stored.

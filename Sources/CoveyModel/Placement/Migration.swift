@@ -116,6 +116,7 @@ extension VirtualMachine {
         if spec.deleting { throw refusal("it is being deleted", nil) }
         if !spec.shares.isEmpty { throw refusal("it shares a directory of its host", "create it on the other node") }
         if spec.pool != nil { throw refusal("it waits in a pool", "create the pool on the other node") }
+        if spec.task != nil { throw refusal("it runs a task", "wait: it is deleted when the task's attempt ends") }
         if spec.hold != nil { throw refusal("its host is shutting down", "start the VM first") }
         if pendingFork != nil || status.forking != nil || status.suspended?.template != nil {
             throw refusal("a fork or snapshot of it is being taken")

@@ -34,6 +34,7 @@ package struct MachineClone: Hashable, Sendable {
         spec.origin = nil
         spec.snapshots = nil
         spec.pool = nil
+        spec.task = nil
         spec.startsCold = false
         spec.startRequest = 0
         spec.restartRequest = 0

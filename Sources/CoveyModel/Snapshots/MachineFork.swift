@@ -124,6 +124,11 @@ extension VirtualMachine {
                 .unsupported, "the \(driver.rawValue) driver does not support forks",
                 remedy: able.isEmpty ? nil : "create the VM with --driver \(able)", resource: resource)
         }
+        guard spec.task == nil else {
+            throw CoveyError(
+                .conflict, "vm \(name) runs a task, which a copy would run as well",
+                remedy: "prepare a VM with covey run, and copy that", resource: resource)
+        }
         if let share = spec.shares.first {
             throw CoveyError(
                 .unsupported, "vm \(name) has the shared directory \(share.hostPath), which its copies cannot use",

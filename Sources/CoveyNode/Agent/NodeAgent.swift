@@ -67,10 +67,12 @@ package final class NodeAgent: Sendable {
     package var spool: UploadSpool { services.spool }
     package var visits: MachineVisits { services.visits }
     package var receiver: any MachineReceiver { incoming }
+    package var taskOutputs: TaskOutputs { services.taskOutputs }
+    var heartbeat: Heartbeat? { services.host.heartbeat }
     var copies: IncomingCopies { services.incoming }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
-    private var networks: NetworkController { services.networks }
+    var networks: NetworkController { services.networks }
     private var early: EarlyOperations { services.early }
 
     /// Works until the task is cancelled. Errors: the store cannot be read at all.
@@ -83,6 +85,7 @@ package final class NodeAgent: Sendable {
         }
         if services.host.peers != nil { try await incoming.removeAbandoned() }
         try await forgetFinishedRuns()
+        try await taskOutputs.removeAbandoned(services)
         try await copyGuests.launcher.removeOrphans()
         let unfinished = try await repositories.operations.list().items.filter(concerns)
         for operation in unfinished where isForMachine(operation) { early.keep(operation) }
@@ -97,6 +100,7 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.volumes.run { self.lookAtAll() } }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
+            group.addTask { try await self.taskOutputs.run() }
             group.addTask { try await self.networks.run() }
             group.addTask { try await self.watchOperations(after: unfinished) }
             group.addTask { try await self.resync() }
@@ -173,6 +177,8 @@ package final class NodeAgent: Sendable {
     /// Records of machines that cannot be read.
     package var setAside: [SetAside] { unreadable.withLock { $0 } }
 
+    var allWorkers: [MachineAccess] { workers.withLock { Array($0.values) } }
+
     func worker(_ id: MachineID) -> MachineAccess? { workers.withLock { $0[id] } }
 
     private func wake(_ id: MachineID, _ group: inout ThrowingDiscardingTaskGroup<any Error>) {
@@ -189,7 +195,8 @@ package final class NodeAgent: Sendable {
         }
         workersChanged.notify()
         group.addTask {
-            await MachineWorker(worker.vm, services: self.services, extraHooks: self.extraHooks(worker.vm)).run()
+            let hooks = [AttemptHook(worker.vm, agent: self)] + self.extraHooks(worker.vm)
+            await MachineWorker(worker.vm, services: self.services, extraHooks: hooks).run()
             self.workers.withLock { workers in
                 if workers[id]?.vm === worker.vm { workers[id] = nil }
             }
@@ -202,7 +209,7 @@ package final class NodeAgent: Sendable {
 
     /// Lets every worker look at its machine again.
     package func lookAtAll() {
-        for worker in workers.withLock({ Array($0.values) }) { worker.vm.post(Reconcile()) }
+        for worker in allWorkers { worker.vm.post(Reconcile()) }
     }
 
     /// Carries operations to the workers of their machines.

@@ -62,6 +62,10 @@ package struct NodeLayout: Hashable, Sendable {
     func leftJournal() -> String { "\(machines)/\(NodeLayout.leftPrefix)\(UInt64.random(in: .min ... .max))" }
     /// How the names of such journals begin.
     static let leftPrefix = ".left-"
+    /// The logs and collected files of tasks, as ``TaskOutputs``.
+    var tasks: String { "\(machines)/.tasks" }
+    /// Names the attempt that a VM runs, for when the VM's record is gone.
+    func taskMarker(_ id: MachineID) -> String { "\(folder(id))/task" }
     /// A cluster node's ``NodeHealth/LastEpoch``.
     var lastEpoch: String { "\(run)/epoch.json" }
     /// The sockets of runs.
@@ -77,7 +81,7 @@ package struct NodeLayout: Hashable, Sendable {
     package var folders: [(path: String, mode: UInt32)] {
         [
             (machines, 0o700), (templates, 0o700), (snapshots, 0o700), (layers, 0o700), (run, 0o700), (runs, 0o700),
-            (memory, 0o711), (copies, 0o700),
+            (memory, 0o711), (copies, 0o700), (tasks, 0o700),
         ]
     }
 }

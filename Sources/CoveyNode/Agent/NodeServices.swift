@@ -19,6 +19,7 @@ final class NodeServices: Sendable {
     let artifacts: LocalArtifacts
     let copyGuests: CopyGuests
     let incoming: IncomingCopies
+    let taskOutputs: TaskOutputs
     let artifactCopies = ArtifactCopies()
     let loans = DiskLoans()
     let volumeGate = VolumeGate()
@@ -32,6 +33,7 @@ final class NodeServices: Sendable {
         machines = NodeMachines(repositories.machines, on: node.id)
         drivers = Drivers(all: host.drivers, node: node)
         channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock)
+        taskOutputs = TaskOutputs(node: node, tasks: repositories.tasks, channels: channels)
         hostKeys = HostKeys(node: node, generate: host.makeHostKey)
         networks = NetworkController(
             node, repositories: repositories, machines: machines, host: host.network,

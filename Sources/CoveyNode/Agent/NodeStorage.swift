@@ -94,8 +94,8 @@ package struct NodeStorage: Sendable {
                 let (size, allocated) = try measure("\(folder)/\(name)")
                 usage.add(count: 1, size: size, allocated: allocated, isNeeded: !idle.contains(id))
             }
-            // What several disks stand on goes with the last of them.
-            for shared in [layout.layers, layout.templates, layout.snapshots] where fileExists(shared) {
+            // What several disks stand on, and the output of tasks.
+            for shared in [layout.layers, layout.templates, layout.snapshots, layout.tasks] where fileExists(shared) {
                 let (size, allocated) = try measure(shared)
                 usage.add(count: 0, size: size, allocated: allocated, isNeeded: true)
             }

@@ -2,6 +2,7 @@ internal import CoveyModel
 internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
+internal import CoveyTelemetry
 
 /// Builds images and imports kernels from registries, uploads, catalogs and VM disks.
 final class ArtifactBuilder: Sendable {
@@ -30,6 +31,13 @@ final class ArtifactBuilder: Sendable {
     func makeImage(_ image: Image, _ progress: @escaping ProgressHandler) async throws -> StoredImage {
         let id = image.metadata.id
         if let source = image.spec.tagOf { return try await images.link(id, to: source) }
+        return try await Instrument.imageTime.measure(image.spec.isPulled ? "registry" : "other") {
+            try await make(image, progress)
+        }
+    }
+
+    private func make(_ image: Image, _ progress: @escaping ProgressHandler) async throws -> StoredImage {
+        let id = image.metadata.id
         switch image.spec.source {
         case .builtIn, .debian, .registry:
             return try await images.build(id, from: image.spec.source, progress: progress)

@@ -16,6 +16,7 @@ struct Deletion {
     let snapshots: SnapshotFiles
     let layers: DiskLayers
     let visits: MachineVisits
+    let outputs: TaskOutputs
 
     func delete(_ machine: VirtualMachine) async throws {
         try await vm.move(to: .deleting)
@@ -27,6 +28,12 @@ struct Deletion {
         try await cleanup.cleanUp(machine.status.runGeneration)
         try vm.faults.reach("delete.cleaned")
         try await channels.finishAll(vm.id, code: machine.status.exitCode ?? 137, reason: setupError)
+        var result: AttemptResult?
+        if let assignment = machine.spec.task {
+            try await outputs.keepLog(of: vm.id, assignment.task, assignment.attempt)
+            result =
+                try await outputs.result(of: assignment) ?? setupError.map { .init(.startFailed, message: $0.message) }
+        }
         try await channels.forget(vm.id)
         try await disks.remove(at: vm.layout.disk(vm.id))
         try vm.faults.reach("delete.disk")
@@ -36,7 +43,7 @@ struct Deletion {
         if let request = machine.pendingFork, request.isSnapshot { try await snapshots.abandon(request.template) }
         try await layers.collect()
         try vm.faults.reach("delete.folder")
-        try await vm.store.remove()
+        try await vm.store.remove(result: result)
         visits.forget(vm.id)
         try vm.faults.reach("delete.removed")
         try await operations.finishAfterDeletion()

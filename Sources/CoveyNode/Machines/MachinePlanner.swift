@@ -134,6 +134,8 @@ package struct MachinePlanner: Sendable {
         let ended = status.phase == .stopped || status.phase == .failed
         // Nobody asked for an end: whatever is wanted is wanted of the machine as it was.
         if status.suspended?.template != nil { return ended ? .start(.kept) : .start(.interrupted) }
+        // The task gets another VM if it needs one.
+        if ended && spec.task != nil { return .markForDeletion }
         if spec.hold != nil {
             if !ended { return .settle }
             guard status.suspended == nil else { return .nothing }

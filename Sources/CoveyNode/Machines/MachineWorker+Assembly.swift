@@ -74,7 +74,7 @@ extension MachineWorker {
         let deletion = Deletion(
             vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
             channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
-            visits: services.visits)
+            visits: services.visits, outputs: services.taskOutputs)
         self.init(
             vm: vm, hooks: hooks, runner: runner,
             recovery: Recovery(

@@ -150,7 +150,17 @@ actor NetworkController {
     func figures(of id: MachineID) async throws -> InterfaceFigures? {
         guard let interfaces = carried[id] else { return nil }
         let all = try await host.figures()
-        return interfaces.compactMap { all[$0.key] }.reduce(into: InterfaceFigures()) { sum, one in
+        return Self.sum(interfaces.compactMap { all[$0.key] })
+    }
+
+    /// The same for all VMs, with one request to the host.
+    func figures() async throws -> [MachineID: InterfaceFigures] {
+        let all = carried.isEmpty ? [:] : try await host.figures()
+        return carried.mapValues { Self.sum($0.compactMap { all[$0.key] }) }
+    }
+
+    private static func sum(_ interfaces: [InterfaceFigures]) -> InterfaceFigures {
+        interfaces.reduce(into: InterfaceFigures()) { sum, one in
             sum.receivedBytes += one.receivedBytes
             sum.receivedPackets += one.receivedPackets
             sum.sentBytes += one.sentBytes

@@ -15,6 +15,7 @@ package final class ExecChannel: Sendable {
         var exit: Int32?
         var failure: CoveyError?
         var begun = false
+        var isLost = false
         var recorded: Int64 = 0
         var attached: [UInt64: Int64] = [:]
         var followers: Set<UInt64> = []
@@ -102,8 +103,19 @@ package final class ExecChannel: Sendable {
     func lose(_ why: String, code: Int32) async throws {
         let (offsets, known) = try await pool.run { [journal] in try journal.resume() }
         guard known == nil else { return }
+        state.withLock { $0.isLost = true }
         try await append(.error(Array("covey: \(why)\n".utf8)), offset: offsets.error)
         try await finish(code)
+    }
+
+    /// Waits for the end. Nil if the guest did not report it.
+    func waitForExit() async throws -> Int32? {
+        var changes = progress.subscribe().makeAsyncIterator()
+        repeat {
+            let (exit, isLost) = state.withLock { ($0.exit, $0.isLost || $0.failure != nil) }
+            if isLost || exit != nil { return isLost ? nil : exit }
+        } while await changes.next() != nil
+        throw CancellationError()
     }
 
     /// Whether somebody follows it.

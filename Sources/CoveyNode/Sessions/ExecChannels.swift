@@ -62,9 +62,15 @@ package final class ExecChannels: Sendable {
         let previous = layout.journal(machine, exec: ExecChannels.previousRun)
         guard try await pool.run({ fileExists(current) }) else { return }
         try await remove(machine, ExecChannels.previousRun)
-        let channel = open.withLock { $0.removeValue(forKey: Key(machine: machine, exec: mainExecID)) }
-        let moved = channel ?? ExecChannel(id: mainExecID, journal: Journal(folder: current), pool: pool, clock: clock)
-        try await moved.move(to: previous, isRemovedAtEnd: false)
+        try await move(machine, mainExecID, to: previous)
+    }
+
+    /// Lets go of a channel and keeps its journal elsewhere. Those who follow it read on.
+    func move(_ machine: MachineID, _ exec: String, to path: String) async throws {
+        let journal = Journal(folder: layout.journal(machine, exec: exec))
+        let channel = open.withLock { $0.removeValue(forKey: Key(machine: machine, exec: exec)) }
+        try await (channel ?? ExecChannel(id: exec, journal: journal, pool: pool, clock: clock))
+            .move(to: path, isRemovedAtEnd: false)
     }
 
     /// Says of every exec that still ran that it ended with the machine, and of one that never did, why.

@@ -64,6 +64,8 @@ package final class HTTPSession: Sendable {
             timeout: .init(connect: limits.connect.timeAmount, read: limits.stall.timeAmount),
             ignoreUncleanSSLShutdown: false)
         configuration.httpVersion = .http1Only
+        // A span would have the URL, which may be signed, and the registry would get the trace's id.
+        configuration.tracing.tracer = nil
         configuration.connectionPool.retryConnectionEstablishment = false
         self.configuration = configuration
     }

@@ -16,8 +16,8 @@ enum Credential: Sendable {
     case certificate(String)
 
     /// Nil if the call has none.
-    init?(_ metadata: GRPCCore.Metadata, _ certificate: PeerCertificate?) throws {
-        if let header = metadata[stringValues: "authorization"].first(where: { _ in true }) {
+    init?(authorization header: String?, _ certificate: PeerCertificate?) throws {
+        if let header {
             let words = header.split(separator: " ", maxSplits: 1)
             guard words.count == 2, words[0].lowercased() == "bearer" else {
                 throw CoveyError(.unauthenticated, "the authorization header must be: Bearer TOKEN")
@@ -53,6 +53,21 @@ package final class Authenticator: Sendable {
         }
         let forwarded = metadata[binaryValues: Caller.forwardedKey].first { _ in true }
         return try forwarded.map { try Caller(forwarded: $0, by: node) } ?? Caller(node: node)
+    }
+
+    /// A remote user, and a check that its credential still holds. A failure counts against its address.
+    func logIn(_ authorization: String?, _ certificate: PeerCertificate?, from address: String, _ limiter: CallLimiter)
+        async throws -> (Caller, MessageGate.Confirmation?)
+    {
+        do {
+            let credential = try Credential(authorization: authorization, certificate)
+            let caller = try await caller(credential, isThorough: !limiter.isLockedOut(address))
+            guard let credential else { return (caller, nil) }
+            return (caller, { try await self.confirm(caller, credential) })
+        } catch let error as CoveyError where error.code == .unauthenticated {
+            try limiter.noteFailure(from: address)
+            throw error
+        }
     }
 
     /// Errors: ``ErrorCode/unauthenticated``.

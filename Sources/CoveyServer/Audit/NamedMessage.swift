@@ -7,6 +7,7 @@ protocol NamedMessage {
 
 extension Covey_V1_AttachVolumeRequest: NamedMessage {}
 extension Covey_V1_BuildImageRequest: NamedMessage {}
+extension Covey_V1_ChangeTaskRequest: NamedMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CreateNetworkRequest: NamedMessage {}
 extension Covey_V1_CreatePoolRequest: NamedMessage {}
@@ -22,11 +23,13 @@ extension Covey_V1_DeleteNetworkRequest: NamedMessage {}
 extension Covey_V1_DeletePoolRequest: NamedMessage {}
 extension Covey_V1_DeleteRoleRequest: NamedMessage {}
 extension Covey_V1_DeleteSnapshotRequest: NamedMessage {}
+extension Covey_V1_DeleteTaskRequest: NamedMessage {}
 extension Covey_V1_DeleteTenantRequest: NamedMessage {}
 extension Covey_V1_DeleteTokenRequest: NamedMessage {}
 extension Covey_V1_DeleteVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_DeleteVolumeRequest: NamedMessage {}
 extension Covey_V1_DetachVolumeRequest: NamedMessage {}
+extension Covey_V1_DownloadTaskFileRequest: NamedMessage {}
 extension Covey_V1_DrainNodeRequest: NamedMessage {}
 extension Covey_V1_ExportImageRequest: NamedMessage {}
 extension Covey_V1_ExportSnapshotRequest: NamedMessage {}
@@ -57,6 +60,7 @@ extension Covey_V1_StopVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_SuspendVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_TagImageRequest: NamedMessage {}
 extension Covey_V1_TakeFromPoolRequest: NamedMessage {}
+extension Covey_V1_TaskLogsRequest: NamedMessage {}
 extension Covey_V1_UpdateNetworkRequest: NamedMessage {}
 extension Covey_V1_UpdateNodeRequest: NamedMessage {}
 extension Covey_V1_UpdateVirtualMachineRequest: NamedMessage {}
@@ -75,4 +79,5 @@ extension Covey_V1_PurgeLeakRequest: NamedMessage { var name: String { id } }
 extension Covey_V1_RegisterImageRequest: NamedMessage { var name: String { header.name } }
 extension Covey_V1_RoleGrantRequest: NamedMessage { var name: String { "\(role) \(subject)" } }
 extension Covey_V1_ScheduleSnapshotsRequest: NamedMessage { var name: String { machine } }
+extension Covey_V1_SubmitTaskRequest: NamedMessage { var name: String { vm.name } }
 extension Covey_V1_UnpackRequest: NamedMessage { var name: String { start.name } }

@@ -141,15 +141,8 @@ package struct CallChain: ServerInterceptor {
             if let node = certificate?.node { return (try await authenticator.caller(node: node, metadata), nil) }
             let address = String(source(of: context).reversed().drop { $0 != ":" }.dropFirst().reversed())
             if rule.scope == .anybody { return (Caller("address:\(address)", rights: Rights()), nil) }
-            do {
-                let credential = try Credential(metadata, certificate)
-                let caller = try await authenticator.caller(credential, isThorough: !limiter.isLockedOut(address))
-                guard let credential else { return (caller, nil) }
-                return (caller, { try await authenticator.confirm(caller, credential) })
-            } catch let error as CoveyError where error.code == .unauthenticated {
-                try limiter.noteFailure(from: address)
-                throw error
-            }
+            let header = metadata[stringValues: "authorization"].first { _ in true }
+            return try await authenticator.logIn(header, certificate, from: address, limiter)
         }
     }
 

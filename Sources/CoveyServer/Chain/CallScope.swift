@@ -98,6 +98,15 @@ extension Covey_V1_GetOperationRequest: TenantMessage {}
 extension Covey_V1_ListOperationsRequest: TenantMessage {}
 extension Covey_V1_WatchOperationRequest: TenantMessage {}
 extension Covey_V1_CancelOperationRequest: MutationMessage {}
+extension Covey_V1_SubmitTaskRequest: MutationMessage {}
+extension Covey_V1_ChangeTaskRequest: MutationMessage {}
+extension Covey_V1_DeleteTaskRequest: MutationMessage {}
+extension Covey_V1_GetTaskRequest: TenantMessage {}
+extension Covey_V1_ListTasksRequest: TenantMessage {}
+extension Covey_V1_TaskLogsRequest: TenantMessage {}
+extension Covey_V1_DownloadTaskFileRequest: TenantMessage {}
+extension Covey_V1_CountTasksRequest: TenantMessage {}
+extension Covey_V1_MachineHistoryRequest: TenantMessage {}
 
 extension Covey_V1_GetTenantRequest: TenantMessage {}
 extension Covey_V1_ShareRequest: TenantMessage {}

@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import GRPCCore
+internal import Synchronization
 
 /// What the messages of a call are checked for.
 struct MessageGate: Sendable {
@@ -16,7 +17,10 @@ struct MessageGate: Sendable {
     func admit(first message: some Sendable) async throws {
         audited?.describe(message, by: caller, rule)
         let scope = message as? any CallScope
-        if let id = scope?.scopeRequestID { try checkRequestID(id) }
+        if let id = scope?.scopeRequestID {
+            try checkRequestID(id)
+            ObservedCall.current?.requestID.withLock { $0 = id }
+        }
         // The caller may have held the message back.
         try await confirm?()
         if rule.scope == .tenant || rule.scope == .tenantOrAll {

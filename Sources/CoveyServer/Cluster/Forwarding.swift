@@ -1,6 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import CoveyStore
+internal import CoveyTelemetry
 internal import GRPCCore
 
 /// A call needs the host of another node. The call chain then forwards the whole call to that node.
@@ -58,6 +59,7 @@ extension PeerPool {
         if let rights = caller.forwarded(in: named.isEmpty ? caller.home : try Tenant(named)) {
             metadata.addBinary(rights, forKey: Caller.forwardedKey)
         }
+        if let parent = ObservedCall.traceparent { metadata.addString(parent, forKey: TraceContext.header) }
         // On the wire every kind of call is a bidirectional stream.
         try await call(node) { client in
             try await client.bidirectionalStreaming(

@@ -3,6 +3,8 @@ package import CoveyModel
 package import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
+internal import CoveyTelemetry
+internal import FoundationEssentials
 internal import GRPCCore
 internal import SwiftProtobuf
 
@@ -43,6 +45,7 @@ private struct PeerArtifacts: ArtifactSource {
                 try await Covey_Peer_Peers.Client(wrapping: client).readFile(request, options: PeerPool.streamOptions) {
                     for try await chunk in $0.messages {
                         try await sink(chunk.offset, [UInt8](chunk.data))
+                        Instrument.peerBytes.count("artifact", by: chunk.data.count)
                         progressed()
                     }
                 }

@@ -3,6 +3,7 @@ internal import CoveyModel
 internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
+internal import CoveyTelemetry
 internal import FoundationEssentials
 internal import GRPCCore
 internal import SwiftProtobuf
@@ -57,8 +58,12 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
         // A sender that has lost power would hold the VM's copy, and with it the failover, until TCP gives up.
         let reader = RequestReader(request)
         try await machines.receive(try CopyHeader(try await reader.next()), from: sender) {
-            try await withDeadline(.seconds(30), "waiting for the next part of a copy") { try await reader.next() }
-                .map { try CopyPart($0) }
+            let part = try await withDeadline(.seconds(30), "waiting for the next part of a copy") {
+                try await reader.next()
+            }
+            .map { try CopyPart($0) }
+            if case .data(_, let bytes) = part { Instrument.peerBytes.count("vm", by: bytes.count) }
+            return part
         }
         return .init()
     }

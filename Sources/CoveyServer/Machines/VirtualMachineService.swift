@@ -34,7 +34,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         }
         let made = try await context.repositories.machines.create(
             tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce,
-            ttl: wish.ttl, requestID: requestID)
+            ttl: wish.ttl, requestID: requestID, trace: ObservedCall.traceparent)
         return mutation(
             made.machine.status.node == nil ? try await routing.decided(made.machine) : made.machine, made.operation)
     }

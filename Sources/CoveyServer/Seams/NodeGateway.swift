@@ -299,4 +299,22 @@ package protocol NodeGateway: Sendable {
 
     /// What a machine has used. Errors: ``ErrorCode/conflict`` where it does not run.
     func figures(on node: NodeID, of machine: VirtualMachine) async throws -> MachineFigures
+
+    /// The last hour of a VM's usage, or of the node's (nil).
+    func history(on node: NodeID, of machine: VirtualMachine?) async throws -> [UsageSample]
+
+    /// A sample of each VM that runs on the node.
+    func samples(on node: NodeID) async throws -> [MachineID: UsageSample]
+
+    /// An attempt's output from a position on; `output` is awaited. Errors: ``ErrorCode/notFound`` if it is not kept.
+    func taskLog(
+        on node: NodeID, _ task: BatchTask, _ attempt: TaskAttempt, from start: TaskLogPosition, follow: Bool,
+        output: @escaping @Sendable (TaskLogChunk) async throws -> Void
+    ) async throws
+
+    /// The archive of one of an attempt's collected paths, likewise.
+    func taskFile(
+        on node: NodeID, _ index: Int, of task: BatchTask, _ attempt: TaskAttempt,
+        output: @escaping @Sendable ([UInt8]) async throws -> Void
+    ) async throws
 }

@@ -83,22 +83,11 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
                 try Tenant(named: request.tenant), name: name, spec: content,
                 node: snapshot.status.node ?? context.settings.node, requestID: requestID)
         }
-        try await count(isHit: taken != nil, pool.metadata.id)
+        try await context.repositories.pools.count(isHit: taken != nil, pool.metadata.id)
         var answer = Covey_V1_VirtualMachineMutation()
         answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
         answer.operation = Covey_V1_Operation(made.operation)
         return answer
-    }
-
-    /// Counts who took a machine, which also tells the pool's node that one more is wanted.
-    private func count(isHit: Bool, _ pool: PoolID) async throws {
-        do {
-            try await context.repositories.pools.updateStatus(pool) { status in
-                if isHit { status.hits += 1 } else { status.waits += 1 }
-            }
-        } catch let error as CoveyError where error.code == .notFound {
-            // Removed meanwhile; the machine is the caller's.
-        }
     }
 
     private func pool(_ tenant: String, _ name: String) async throws -> Pool {

@@ -49,6 +49,24 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
         return response
     }
 
+    package func nodeHistory(request: Covey_V1_NodeHistoryRequest, context call: ServerContext) async throws
+        -> Covey_V1_UsageHistory
+    {
+        let node =
+            request.name.isEmpty
+            ? context.settings.node : try await context.repositories.nodes.get(named: request.name).metadata.id
+        return .init(try await context.bounded("reading the usage history") { try await $0.history(on: node, of: nil) })
+    }
+
+    package func machineHistory(request: Covey_V1_MachineHistoryRequest, context call: ServerContext) async throws
+        -> Covey_V1_UsageHistory
+    {
+        let machine = try await context.machine(request.tenant, request.name)
+        guard let node = machine.status.node else { return .init() }
+        return .init(
+            try await context.bounded("reading the usage history") { try await $0.history(on: node, of: machine) })
+    }
+
     package func leaks(
         request: Covey_V1_LeaksRequest, context call: ServerContext
     ) async throws -> Covey_V1_LeaksResponse {

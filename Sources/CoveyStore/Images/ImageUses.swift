@@ -2,7 +2,7 @@ package import CoveyModel
 
 /// What needs which image, as it stood at one moment.
 package struct ImageUses: Sendable {
-    /// Machines, snapshots, and images and kernels that are still being made of an image, by its id.
+    /// VMs, snapshots, unfinished tasks, and images and kernels that are still being made of an image, by its id.
     package var users: [ImageID: [(reference: ResourceReference, tenant: String)]] = [:]
     /// How many records cannot be read: they may need any image.
     package var unreadable = 0
@@ -15,7 +15,7 @@ package struct ImageUses: Sendable {
             throw CoveyError.usedByOtherTenant("image", name)
         }
         let others = all.count > 1 ? " and \(all.count - 1) more" : ""
-        let holders = [ResourceKind.machine, .snapshot].map(\.rawValue)
+        let holders = [ResourceKind.machine, .snapshot, .task].map(\.rawValue)
         let remedy =
             holders.contains(user.kind)
             ? "remove them first: covey \(user.kind) rm \(user.name)" : "wait until \(user) is ready"
@@ -43,6 +43,11 @@ extension Repositories {
             uses.users[id, default: []].append(
                 (ResourceReference("snapshot", snapshot.metadata.name), snapshot.metadata.tenant))
         }
+        let tasks = try await tasks.list()
+        for task in tasks.items where !task.status.phase.isFinal {
+            guard let id = task.spec.machine.imageID else { continue }
+            uses.users[id, default: []].append((ResourceReference("task", task.metadata.name), task.metadata.tenant))
+        }
         let images = try await images.list()
         for image in images.items where image.status.state.isAwaited {
             guard let id = image.spec.neededImage else { continue }
@@ -58,6 +63,7 @@ extension Repositories {
         }
         uses.unreadable =
             machines.setAside.count + snapshots.setAside.count + images.setAside.count + kernels.setAside.count
+            + tasks.setAside.count
         return uses
     }
 }

@@ -82,8 +82,15 @@ package struct MachineWriter: Sendable {
         try await Runs(unfenced).forget(node, id, generation: generation)
     }
 
-    /// Removes the VM's record; idempotent.
-    package func remove() async throws { try await Machines(core).remove(id) }
+    /// Stores that the VM's task is about to start its command; idempotent. Returns when that was first stored.
+    package func start(_ assignment: TaskAssignment) async throws -> Timestamp {
+        try await TaskAttempts(core: core).start(assignment, on: node)
+    }
+
+    /// Removes the VM's record, and gives its task's attempt a result; idempotent.
+    package func remove(result: AttemptResult? = nil) async throws {
+        try await Machines(core).remove(id, result: result)
+    }
 }
 
 extension Machines {

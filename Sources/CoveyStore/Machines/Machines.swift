@@ -19,14 +19,28 @@ package struct Machines: Sendable {
     ///   - node: Binds it to this node in the same transaction; nil queues it for the placement controller.
     ///   - ttl: How long after it was made it is deleted; nil is never.
     ///   - requestID: The caller's request id; a repeat with the same content returns the first result.
+    ///   - trace: See ``MachineStatus/trace``.
     /// - Throws: ``ErrorCode/conflict`` where the name is taken, the request id was used for something else, or the
     ///   image is being deleted, an address or a port is taken;
     ///   ``ErrorCode/invalid`` for a bad name; ``ErrorCode/exhausted`` if the node has no uid slot or capacity left.
     package func create(
         _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID?,
-        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine
+        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String? = nil
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
-        let machine = try make(tenant, name, labels, spec, node, ttl)
+        try await create(
+            tenant, name: name, labels: labels, spec: spec, node: node, ttl: ttl, requestID: requestID, kind: kind,
+            trace: trace
+        ) { _, _ in }
+    }
+
+    /// - Parameter also: Adds more to the transaction.
+    func create(
+        _ tenant: Tenant, name: String, labels: [String: String], spec: MachineSpec, node: NodeID?,
+        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String?,
+        also: (MachineID, inout Draft) async throws -> Void
+    ) async throws -> (machine: VirtualMachine, operation: Operation) {
+        var machine = try make(tenant, name, labels, spec, node, ttl)
+        machine.status.trace = trace
         // What names meant at the time of the first try does not make a repeat another request.
         var asked = spec
         asked.imageID = nil
@@ -42,7 +56,7 @@ package struct Machines: Sendable {
             try spec.source.map { RecordCoding.digest(["clone", $0.machine.description, name].map { Array($0.utf8) }) }
             ?? core.digest(kind, name, labels, asked)
         do {
-            return try await create(machine, node, requestID, kind, digest)
+            return try await create(machine, node, requestID, kind, digest, also)
         } catch let error as CoveyError {
             // The VM that has the volume, address, port or capacity may be the one that this request created before;
             // its image may be gone.
@@ -54,7 +68,8 @@ package struct Machines: Sendable {
     }
 
     private func create(
-        _ machine: VirtualMachine, _ node: NodeID?, _ requestID: String, _ kind: OperationKind, _ digest: String
+        _ machine: VirtualMachine, _ node: NodeID?, _ requestID: String, _ kind: OperationKind, _ digest: String,
+        _ also: (MachineID, inout Draft) async throws -> Void
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         let metadata = machine.metadata
         var tries = 0
@@ -62,6 +77,7 @@ package struct Machines: Sendable {
             machine, node: node, bound: true, requestID: requestID, kind: kind, digest: digest
         ) { draft, machine in
             var slot: Int?
+            try await also(metadata.id, &draft)
             try await claim(for: &machine, on: node, &draft)
             if let node {
                 slot = try await bind(machine, to: node, isRetry: tries > 0, &draft)
@@ -192,17 +208,13 @@ package struct Machines: Sendable {
     ///
     /// Its volumes are detached with it, its addresses rest, its ports are free.
     ///
+    /// If it runs a task, its attempt gets `result` in the same transaction; nil means that the command had none.
+    ///
     /// Errors: ``ErrorCode/conflict`` while a run of it is not finished.
-    package func remove(_ id: MachineID) async throws {
+    package func remove(_ id: MachineID, result: AttemptResult? = nil) async throws {
         try await table.remove(id) { loaded, draft in
-            try await table.tell([Happening(.deleted, "deleted")], loaded, &draft)
-            try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
-            let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
-            for network in networks { try await addresses.release(network, of: id, &draft) }
-            try await addresses.clean(networks, &draft)
-            draft.delete(KeySpace.pending(id))
+            try await release(loaded, result: result, &draft)
             guard let node = loaded.record.node else { return }
-            try await unbind(loaded, from: node, &draft)
             let runs = try await core.store.list(KeySpace.runs(node, id)).entries
             for entry in runs {
                 let run = try table.read(entry) { try Run.format.decode($0) }
@@ -215,6 +227,19 @@ package struct Machines: Sendable {
             }
             for entry in rest { draft.delete(entry.key) }
         }
+    }
+
+    /// Adds the release of all that a VM holds, except its runs.
+    func release(_ loaded: Loaded<VirtualMachine>, result: AttemptResult?, _ draft: inout Draft) async throws {
+        let id = loaded.record.id
+        try await table.tell([Happening(.deleted, "deleted")], loaded, &draft)
+        try await TaskAttempts(core: core).end(of: loaded.resource, with: result, &draft)
+        try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
+        let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)
+        for network in networks { try await addresses.release(network, of: id, &draft) }
+        try await addresses.clean(networks, &draft)
+        draft.delete(KeySpace.pending(id))
+        if let node = loaded.record.node { try await unbind(loaded, from: node, &draft) }
     }
 
     /// The VMs of a node, and changes of their specs. A VM that is rebound to another node counts as removed.

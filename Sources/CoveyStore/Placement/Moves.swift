@@ -39,6 +39,8 @@ package struct Moves: Sendable {
         let running = Set(held.filter(\.isRunning).map(\.machine))
         return try await Machines(core).list(node: node).items.filter { machine in
             let (spec, status) = (machine.spec, machine.status)
+            // A task's command starts only in a VMM that the guard covers, and after a write that the node can no longer make.
+            if spec.task != nil { return true }
             guard spec.isHighlyAvailable, !spec.deleting else { return false }
             if isConfirmed { return true }
             let isWanted =
@@ -102,6 +104,22 @@ package struct Moves: Sendable {
         let message = "failed over from node \(from) to node \(to), and starts from \(data ?? "its image")"
         try await table.tell([Happening(.failover, message)], loaded, &draft)
         return try await core.store.transact(draft.transaction).succeeded
+    }
+
+    /// Removes the VM of a task from a fenced node, which ends its attempt.
+    ///
+    /// Errors: ``ErrorCode/notFound`` if the node has returned, or the VM has left it.
+    package func discard(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
+        let source = try machine.boundNode()
+        let result = AttemptResult(.lost, message: "node \(try await Nodes(core: core).name(of: source)) was lost")
+        try await table.remove(machine.metadata.id) { loaded, draft in
+            guard loaded.record.node == source,
+                try await core.store.get(KeySpace.fenced(source))?.modRevision == mark.revision
+            else { throw CoveyError.notFound("the fence of node", "\(source)") }
+            draft.compares.append(.modRevision(KeySpace.fenced(source), mark.revision))
+            try await finishRuns(of: machine.metadata.id, on: source, &draft)
+            try await Machines(core).release(loaded, result: result, &draft)
+        }
     }
 
     /// Adds the end of a VM's runs on a node, which then removes what is left of them.

@@ -7,13 +7,15 @@ extension Placements {
 
     /// Reserves capacity for a queued VM, and binds it if it has no node yet.
     ///
+    /// - Parameter trace: The new ``MachineStatus/trace``.
     /// - Throws: ``ErrorCode/exhausted`` if the node has no room; ``ErrorCode/conflict`` if it is cordoned or a port is taken.
-    package func bind(_ machine: VirtualMachine, to node: NodeID) async throws -> Bool {
+    package func bind(_ machine: VirtualMachine, to node: NodeID, trace: String? = nil) async throws -> Bool {
         var isRetry = false
         return try await write(machine, on: node, "binding") { loaded, standing, draft in
             guard standing.isQueued, loaded.record.node == nil || loaded.record.node == node else { return false }
             var status = loaded.status
             status.conditions.clear(Condition.scheduled)
+            status.trace = trace ?? status.trace
             if loaded.record.node == nil {
                 guard let ledger = standing.ledger, !ledger.node.spec.cordoned else {
                     throw CoveyError(.conflict, "node \(node) is cordoned or has been removed")

@@ -32,6 +32,9 @@ package struct Placements: Sendable {
         return Listing(items: found.map(\.resource), setAside: setAside, revision: revision)
     }
 
+    /// How many VMs ``queue()`` has.
+    package func queueLength() async throws -> Int { try await core.store.list(KeySpace.pendingMachines).entries.count }
+
     /// What a VM asks of the nodes of a view.
     package func demand(of machine: VirtualMachine, in view: ClusterView) async throws -> Demand {
         let spec = machine.spec

@@ -10,6 +10,7 @@ enum ResourceKind: String, Sendable, CaseIterable {
     case network
     case snapshot
     case pool
+    case task
 }
 
 /// The table of keys, and the only place that knows them: `docs/adr/0003-keys.md`.
@@ -212,7 +213,7 @@ enum KeySpace {
         key.text.split(separator: "/").last.flatMap { MachineID(String($0)) }
     }
 
-    private static func padded(_ number: Int64, _ width: Int) -> String {
+    static func padded(_ number: Int64, _ width: Int) -> String {
         let text = String(number)
         return String(repeating: "0", count: max(0, width - text.count)) + text
     }

@@ -88,6 +88,14 @@ extension Pool: StoredResource {
     static var kind: ResourceKind { .pool }
 }
 
+extension BatchTask: StoredResource {
+    static var kind: ResourceKind { .task }
+    static func happenings(_ spec: TaskSpec, from old: TaskStatus, to new: TaskStatus) -> [Happening] {
+        guard new.phase == .failed, old.phase != .failed, spec.index == nil else { return [] }
+        return [Happening(.taskFailed, new.message ?? "it has failed")]
+    }
+}
+
 extension Operation: StoredResource {
     static var kind: ResourceKind { .operation }
     static func happenings(_ spec: OperationSpec, from old: OperationStatus, to new: OperationStatus) -> [Happening] {

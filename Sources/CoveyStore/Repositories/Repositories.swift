@@ -14,6 +14,10 @@ package struct Repositories: Sendable {
     package let snapshots: Snapshots
     /// Pools of machines that wait.
     package let pools: Pools
+    /// Tasks, as users see them.
+    package let tasks: Tasks
+    /// Tasks, as their controller sees them.
+    package let taskQueue: TaskQueue
     /// Networks.
     package let networks: Networks
     /// Where the VMs of a cluster are on their networks.
@@ -56,6 +60,8 @@ package struct Repositories: Sendable {
         volumes = Volumes(core)
         snapshots = Snapshots(core)
         pools = Pools(core)
+        tasks = Tasks(core: core)
+        taskQueue = TaskQueue(core: core)
         networks = Networks(core)
         operations = Operations(core)
         nodes = Nodes(core: core)

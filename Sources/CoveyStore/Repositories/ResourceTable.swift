@@ -44,11 +44,16 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
 
     /// The resources that index entries name: each key ends with an id, and has the tenant as its value.
     func load(indexed entries: [StoreEntry]) async throws -> (found: [Loaded<Resource>], setAside: [SetAside]) {
-        let keys = entries.compactMap { entry in
-            Identifier<Resource>(KeySpace.last(entry.key)).map {
-                [KeySpace.spec(entry.text, $0), KeySpace.status(entry.text, $0)]
-            }
-        }
+        try await load(
+            all: entries.compactMap { entry in Identifier<Resource>(KeySpace.last(entry.key)).map { (entry.text, $0) } }
+        )
+    }
+
+    /// Several resources, in the given order. Those that do not exist are left out.
+    func load(all wanted: [(tenant: String, id: Identifier<Resource>)]) async throws
+        -> (found: [Loaded<Resource>], setAside: [SetAside])
+    {
+        let keys = wanted.map { [KeySpace.spec($0.tenant, $0.id), KeySpace.status($0.tenant, $0.id)] }
         let batch = 32
         var (found, setAside) = ([Loaded<Resource>](), [SetAside]())
         for start in stride(from: 0, to: keys.count, by: batch) {

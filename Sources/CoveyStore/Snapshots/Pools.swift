@@ -115,6 +115,20 @@ package struct Pools: Sendable {
     package func take(
         _ pool: Pool, as name: String, removeWhenStopped: Bool, boot: String? = nil, requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation)? {
+        try await take(pool, as: name, removeWhenStopped: removeWhenStopped, boot: boot, requestID: requestID) { _, _ in
+        }
+    }
+
+    /// Counts a claim, which also tells the pool's node that one more VM is wanted.
+    package func count(isHit: Bool, _ id: PoolID) async throws {
+        _ = try await ifFound { try await updateStatus(id) { if isHit { $0.hits += 1 } else { $0.waits += 1 } } }
+    }
+
+    /// - Parameter also: Changes the VM further, and adds more to the transaction.
+    func take(
+        _ pool: Pool, as name: String, removeWhenStopped: Bool, boot: String?, requestID: String,
+        also: (inout Loaded<VirtualMachine>, inout Draft) async throws -> Void
+    ) async throws -> (machine: VirtualMachine, operation: Operation)? {
         try Names.checkLabel(name, kind: "vm")
         try Request.check(requestID)
         let (id, tenant) = (pool.metadata.id, pool.metadata.tenant)
@@ -147,6 +161,7 @@ package struct Pools: Sendable {
             loaded.record.spec.wantStart(cold: false)
             loaded.record.labels[Pool.label] = nil
             var draft = Draft()
+            try await also(&loaded, &draft)
             try await machines.give(name, to: &loaded, &draft)
             draft.expect(loaded.statusEntry)
             let operation = table.operation(

@@ -61,6 +61,7 @@ struct ChargedKey: Sendable {
                     .ports: Int64(record.spec.ports.count),
                 ], node: record.node, priority: record.spec.placement?.priority ?? 0)
         case (.volume, _): return Charge(amounts: [.disk: try Volume.specFormat.decode(value).spec.size.bytes])
+        case (.task, _): return Charge(amounts: [.tasks: 1])
         case (.network, _): return Charge(amounts: [.networks: 1])
         case (.image, true), (.kernel, true): return Charge(amounts: [.images: 1])
         case (.snapshot, true): return Charge(amounts: [.snapshots: 1])

@@ -7,10 +7,10 @@ import Logging
 
 /// A cluster on ``VirtualTime``, which a ``ClusterScript`` or a random mix of requests and faults drives.
 ///
-/// The repositories, the scheduler, both controllers and the planner are the product's, and interleave at every store
+/// The repositories, the scheduler, the controllers and the planner are the product's, and interleave at every store
 /// call. The store is a ``MemoryStore``, so etcd's own faults appear only as what its clients see of them.
 final class ClusterSimulation: @unchecked Sendable {
-    enum Bug: CaseIterable { case takeoverWithoutCompares, resumeWithoutArbitration }
+    enum Bug: CaseIterable { case takeoverWithoutCompares, resumeWithoutArbitration, unguardedTask }
 
     /// A time in which a VM's vCPUs ran on a node.
     struct Interval {
@@ -39,6 +39,7 @@ final class ClusterSimulation: @unchecked Sendable {
     var timeout: Int { isScripted ? 11 : 3 }
     /// Is asked before each write, and may delay it.
     var chooseFault: (@Sendable (SimulatedConnection, Transaction) async -> WriteFault?)?
+    var hasTasks = false
     private(set) var nodes: [SimulatedNode] = []
     private(set) var isFaulty = false
     private(set) var isOver = false
@@ -51,6 +52,8 @@ final class ClusterSimulation: @unchecked Sendable {
     private(set) var commits: [Commit] = []
     /// Each VM once for each time that it was preempted.
     private(set) var victims: [MachineID] = []
+    /// The attempts whose commands have been started, by VM.
+    var executions: [MachineID: TaskAssignment] = [:]
     private var evicted: Set<MachineID> = []
     private var acknowledged: [String: MachineID] = [:]
     private var deleted: Set<MachineID> = []
@@ -93,7 +96,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     func count(_ what: String) { counts[what, default: 0] += 1 }
 
-    private func report(_ violation: String) {
+    func report(_ violation: String) {
         violations.append("at \(time.now.wholeMilliseconds) ms: \(violation)")
         isOver = true
     }
@@ -139,7 +142,13 @@ final class ClusterSimulation: @unchecked Sendable {
     // MARK: The random mix
 
     /// Placement, preemption, migration, deletion and failover at once.
-    func run() {
+    func run() { runMix(then: { _ in }) { [self] in await act($0) } }
+
+    /// Injects faults while `act` makes requests.
+    func runMix(
+        then finish: @escaping @Sendable (Repositories) async throws -> Void,
+        _ act: @escaping @Sendable (Int) async -> Void
+    ) {
         run(nodes: time.pick(3...4)) { [self] observer in
             for node in nodes {
                 node.faults.clockRate = time.pick(95...105)
@@ -149,13 +158,14 @@ final class ClusterSimulation: @unchecked Sendable {
             await time.sleep(milliseconds: 500)
             isFaulty = true
             for step in 0..<40 where !isOver {
-                time.spawn { [self] in await act(step) }
+                time.spawn { await act(step) }
                 if time.chance(20), let node = time.pick(from: nodes) { injectFault(on: node) }
                 if time.chance(15) { try await compact() }
                 await time.sleep(milliseconds: 400)
             }
             isFaulty = false
             for node in nodes { _ = try? await observer.nodes.update(node.id) { $0.spec.cordoned = false } }
+            try await finish(observer)
         }
     }
 
@@ -181,10 +191,12 @@ final class ClusterSimulation: @unchecked Sendable {
         let now = repositories.now
         let placement = PlacementController(repositories, node: nodeID(0), now: now, clock: clock, logger: logger)
         var failover = FailoverController(repositories, node: nodeID(0), now: now, clock: clock, logger: logger)
+        let tasks = TaskController(repositories, node: nodeID(0), now: now, clock: clock, logger: logger)
         while true {
             do {
                 try await placement.pass()
                 try await failover.pass()
+                for _ in 0..<(hasTasks ? 2 : 0) { try await tasks.pass() }
             } catch is CoveyError {}
             try await connection.pause(300...1200)
         }
@@ -239,7 +251,7 @@ final class ClusterSimulation: @unchecked Sendable {
         await retrying { _ = try await $0.machines.updateSpec(id, change: change) }
     }
 
-    private func retrying(_ call: (Repositories) async throws -> Void) async {
+    func retrying(_ call: (Repositories) async throws -> Void) async {
         while !isOver {
             do { return try await call(try await open(SimulatedConnection(self))) } catch let error as CoveyError
                 where error.code == .notFound
@@ -300,6 +312,7 @@ final class ClusterSimulation: @unchecked Sendable {
 
     /// A frozen guard cannot kill. Its node is checked when it has run again.
     func checkRunsOnly(_ id: MachineID, on node: SimulatedNode) {
+        checkOnlyAttempt(id, on: node)
         guard let other = nodes.first(where: { $0 !== node && !$0.isGuardBehind && $0.vmms[id]?.isRunning == true })
         else { return }
         report("vm \(id) runs on nodes \(other.number) and \(node.number)")

@@ -3,9 +3,9 @@ import Glibc
 import Testing
 
 @Suite(.timeLimit(.minutes(60))) struct ClusterSimulationTests {
-    private func run(_ seed: UInt64, bug: ClusterSimulation.Bug? = nil) -> ClusterSimulation {
+    private func run(_ seed: UInt64, bug: ClusterSimulation.Bug? = nil, tasks: Bool = false) -> ClusterSimulation {
         let simulation = ClusterSimulation(seed: seed, bug: bug)
-        simulation.run()
+        if tasks || bug == .unguardedTask { simulation.runTasks() } else { simulation.run() }
         return simulation
     }
 
@@ -21,6 +21,18 @@ import Testing
         for what in ["migrated", "taken over", "failover", "preempted", "deleted", "compacted watch"] {
             #expect(counts[what] != nil, "\(what)")
         }
+    }
+
+    @Test("under the same faults each task gets one result, and no two of its attempts run at once")
+    func tasks() {
+        var counts: [String: Int] = [:]
+        for seed in (0..<(getenv("COVEY_SOAK") == nil ? 12 : 300)).map({ TestSeed.value &+ UInt64($0) }) {
+            let simulation = run(seed, tasks: true)
+            #expect(simulation.violations == [], "COVEY_SEED=\(seed)")
+            counts.merge(simulation.counts, uniquingKeysWith: +)
+        }
+        print("simulated: \(counts.sorted { $0.key < $1.key })")
+        for outcome in ["succeeded", "failed", "lost"] { #expect(counts["attempt \(outcome)"] != nil, "\(outcome)") }
     }
 
     @Test("a seed replays exactly")

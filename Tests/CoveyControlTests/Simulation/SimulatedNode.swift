@@ -48,6 +48,8 @@ final class SimulatedNode: @unchecked Sendable {
     private unowned let world: ClusterSimulation
     private var fence = FenceDeadline()
     private var daemon: Daemon?
+    /// The results of commands, on its disk.
+    private var results: [MachineID: AttemptResult] = [:]
     private var lastEpoch: NodeHealth.LastEpoch?
     private var time: VirtualTime { world.time }
     private var uptime: Duration { faults.clockRate == 100 ? time.now : time.now * faults.clockRate / 100 }
@@ -278,6 +280,12 @@ final class SimulatedNode: @unchecked Sendable {
         let writer = daemon.repositories.machines.writer(for: id, on: self.id)
         let machine = try await writer.load()
         let (spec, status) = (machine.spec, machine.status)
+        if let assignment = spec.task, status.phase == .running, vmms[id]?.isRunning == true, spec.wanted == .running,
+            !spec.deleting
+        {
+            try await attempt(assignment, in: id, writer, daemon)
+            return false
+        }
         if status.phase == .running, vmms[id]?.isRunning == true, machine.pendingMigration == nil,
             status.unscheduled == nil,
             MachinePlanner().next(spec, status, presence: .alive(paused: false), now: wallClock) == .nothing
@@ -307,7 +315,8 @@ final class SimulatedNode: @unchecked Sendable {
         case .acknowledgeStart: try await writer.updateStatus { $0.observedStart = spec.startRequest }
         case .delete:
             try await stop(machine, because: .stopped, writer)
-            try await writer.remove()
+            try await writer.remove(result: results[id])
+        case .markForDeletion: try await writer.updateSpec { $0.deleting = true }
         case .nothing where status.unscheduled?.reason == Condition.preempted:
             world.count("preempted")
             try await writer.updateSpec { $0.restartRequest = spec.restartRequest + 1 }
@@ -337,6 +346,21 @@ final class SimulatedNode: @unchecked Sendable {
         try await writer.updateStatus { [now = wallClock] in
             ($0.phase, $0.lastEnd, $0.endedAt) = (.stopped, end, now)
         }
+    }
+
+    private func attempt(_ assignment: TaskAssignment, in id: MachineID, _ writer: MachineWriter, _ daemon: Daemon)
+        async throws
+    {
+        if results[id] == nil {
+            _ = try await writer.start(assignment)
+            guard vmms[id]?.isRunning == true else { return }
+            world.executions[id] = assignment
+            world.checkOnlyAttempt(id, on: self)
+            try await daemon.connection.pause(500...5000)
+            guard vmms[id]?.isRunning == true else { return }
+            results[id] = time.chance(80) ? AttemptResult(.succeeded, exitCode: 0) : AttemptResult(.failed, exitCode: 1)
+        }
+        try await writer.updateSpec { ($0.wanted, $0.deleting) = (.stopped, true) }
     }
 
     // MARK: Migration

@@ -84,7 +84,9 @@ struct TerminalTests {
                 try await screen.becomes("is the one before") { $0.contains("mark") && $0.hasSuffix("outer$") }
             }
             let once = try await host.succeed("top")
-            #expect(once.lines.count == 2 && once.text.contains("busy"))
+            #expect(
+                once.lines.map { $0.prefix(4) } == ["NODE", once.lines[1].prefix(4), "Task", "NAME", "busy"], "\(once)")
+            #expect(try await host.succeed("top", "busy").lines.count == 2)
         }
     }
 

@@ -39,7 +39,7 @@ struct FormatTests {
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
         ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
         ["context", "ls"], ["auth", "whoami"], ["auth", "can-i", "vm:create"], ["auth", "ca"], ["role", "ls"],
-        ["token", "ls"],
+        ["token", "ls"], ["task", "ls"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
@@ -57,6 +57,8 @@ struct FormatTests {
         ["role", "inspect", "r-F"],
         ["role", "revoke", "r-F", "user:u"], ["token", "create", "k-F", "--role", "r-F"], ["token", "rm", "k-F"],
         ["role", "rm", "r-F"], ["image", "share", "--off", "busybox"], ["tenant", "rm", "t-F"],
+        ["task", "run", "--name", "j-F", "--cron", "@yearly", "--entrypoint", "true", "busybox"],
+        ["task", "inspect", "j-F"], ["task", "cancel", "j-F"], ["task", "retry", "j-F"], ["task", "rm", "-f", "j-F"],
     ]
 
     /// What other suites walk: a stream, a terminal, a program's own output, another daemon, or minutes of work.
@@ -75,7 +77,7 @@ struct FormatTests {
         "vm migrate", "node drain", "cluster hold", "cluster rotate-ca", "cluster init", "cluster join",
         "cluster leave", "cluster status", "cluster backup", "cluster restore",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
-        "node rm", "login", "context use", "context rm", "kernel share",
+        "node rm", "login", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
     ]
 
     @Test("every verb is walked, here or elsewhere")
@@ -116,7 +118,7 @@ struct FormatTests {
     private static func verb(_ arguments: [String]) -> String {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
-            "config", "tenant", "quota", "audit", "context", "auth", "token", "role",
+            "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task",
         ]
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }
         return arguments.prefix(2) == ["exec", "ls"] ? "exec ls" : arguments[0]

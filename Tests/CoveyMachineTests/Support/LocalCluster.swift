@@ -98,6 +98,8 @@ struct LocalCluster: Sendable {
     }
 
     let programs: Programs
+    /// More of the daemons' environment.
+    var settings: [String: String] = [:]
     let directory = "/tmp/cvy-c-\(UInt32.random(in: .min ... .max))"
 
     var a: Host { Host(cluster: self, name: "a", address: "192.0.2.1") }
@@ -122,8 +124,8 @@ struct LocalCluster: Sendable {
     }
 
     /// Runs a test with three standalone hosts, and checks that the script removes all of them.
-    static func with(_ body: (LocalCluster) async throws -> Void) async throws {
-        let cluster = LocalCluster(programs: try await Programs.shared())
+    static func with(settings: [String: String] = [:], _ body: (LocalCluster) async throws -> Void) async throws {
+        let cluster = LocalCluster(programs: try await Programs.shared(), settings: settings)
         var instances: [String] = []
         do {
             let made = try await cluster.script(["hosts"])
@@ -145,6 +147,7 @@ struct LocalCluster: Sendable {
     @discardableResult
     private func script(_ words: [String], faultPoint: String? = nil, store: String? = nil) async throws -> Outcome {
         var environment = ["COVEY": programs.covey, "COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"]
+        environment.merge(settings) { $1 }
         environment["COVEY_FAULT_POINT"] = faultPoint
         environment["COVEY_STORE"] = store
         return try await runProgram(

@@ -49,7 +49,8 @@ extension TestHost {
         guard let instance = try instance() else { return [] }
         var found: [String] = []
         for folder in ["vms", "run/vm", "run/memory", "images/.uploads"] where fileExists("\(root)/\(folder)") {
-            for name in try listFolder("\(root)/\(folder)") {
+            // The output of tasks outlives their VMs.
+            for name in try listFolder("\(root)/\(folder)") where name != ".tasks" {
                 // These directories stay, and must be empty.
                 let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]

@@ -27,7 +27,7 @@ struct EveryMethodTests {
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
-        "Snapshots", "Pools", "Networks", "Operations", "Events",
+        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks",
     ]
     private static let forNodes = MethodRules.peers.keys.map { $0.split(separator: "/").map(String.init) }.map {
         APIDescriptors.Method(
@@ -37,13 +37,13 @@ struct EveryMethodTests {
     private static func allows(_ role: String, _ method: APIDescriptors.Method) -> Bool {
         let service = String(method.service.split(separator: ".").last ?? "")
         let path = "\(service)/\(method.name)"
-        let reads = ["Get", "List", "Watch", "ListExecs", "ListPorts", "GetFigures"].contains(method.name)
+        let reads = ["Get", "List", "Watch", "ListExecs", "ListPorts", "GetFigures", "Count"].contains(method.name)
         switch role {
         case "nobody": return forAnybody.contains(path)
         case "stranger": return forAnyCredential.contains(path)
         case "viewer":
             return allows("stranger", method) || workloads.contains(service) && reads
-                || ["Tenants/Get", "Nodes/Explain"].contains(path)
+                || ["Tenants/Get", "Nodes/Explain", "Monitoring/MachineHistory"].contains(path)
         case "operator":
             return allows("viewer", method)
                 || workloads.contains(service) && !["Share", "ImportSnapshot"].contains(method.name)

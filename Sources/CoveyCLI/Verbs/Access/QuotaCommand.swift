@@ -48,6 +48,9 @@ struct QuotaSetCommand: Verb {
     @Option(help: ArgumentHelp("The space that images, kernels and snapshots take.", valueName: "size"))
     var storage: String?
 
+    @Option(help: ArgumentHelp("Tasks, including finished ones that are still kept.", valueName: "n"))
+    var tasks: String?
+
     @Option(help: ArgumentHelp("VMs on one node.", valueName: "n"))
     var vmsPerNode: String?
 
@@ -60,7 +63,7 @@ struct QuotaSetCommand: Verb {
     func perform() async throws -> Int32 {
         let given: [(QuotaItem, String?)] = [
             (.vms, vms), (.cpus, cpus), (.memory, memory), (.disk, disk), (.images, images), (.snapshots, snapshots),
-            (.networks, networks), (.ports, ports), (.storage, storage), (.vmsPerNode, vmsPerNode),
+            (.networks, networks), (.ports, ports), (.storage, storage), (.tasks, tasks), (.vmsPerNode, vmsPerNode),
             (.priority, priority),
         ]
         var (limits, removed): (Amounts, [QuotaItem]) = ([:], [])

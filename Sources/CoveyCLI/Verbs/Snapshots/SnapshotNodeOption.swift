@@ -10,9 +10,16 @@ struct SnapshotNodeOption: ParsableArguments {
     /// The reference to use for a snapshot, after it has been copied to the node.
     func resolve(_ snapshot: String, _ client: CoveyClient, quiet: Bool) async throws -> String {
         guard let node else { return snapshot }
+        return try await client.snapshot(snapshot, on: node, quiet: quiet)
+    }
+}
+
+extension CoveyClient {
+    /// Copies a snapshot to a node unless it is there. Returns the id of the copy.
+    func snapshot(_ snapshot: String, on node: String, quiet: Bool) async throws -> String {
         let progress = Progress(quiet: quiet)
         defer { progress.clear() }
-        let there = try await client.replicateSnapshot(snapshot, to: node) {
+        let there = try await replicateSnapshot(snapshot, to: node) {
             progress.show(activity: "\(snapshot): copying to node \(node)", bytes: $0)
         }
         return "\(there.metadata.id)"

@@ -119,6 +119,7 @@ extension MachineSpec {
     /// The first that exists of the VM's command, the image's init and its entrypoint; otherwise only execs.
     fileprivate func purpose(_ image: ImageConfiguration) -> GuestPurpose {
         if let program { return .program(program) }
+        if task != nil, origin == nil { return .idle }
         if let path = image.initPath { return .imageInit(path: path) }
         guard !image.entrypoint.isEmpty || image.hasOwnProgram else { return .idle }
         return .program(Program(arguments: image.entrypoint + image.command))

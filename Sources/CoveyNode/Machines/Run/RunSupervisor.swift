@@ -4,6 +4,7 @@ internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
+internal import Synchronization
 
 /// Feeds VMM and guest events to the ``RunStateMachine``, and performs its effects.
 final class RunSupervisor {
@@ -122,12 +123,15 @@ final class RunSupervisor {
         _ state: Condition.State, reason: String, _ message: String, _ run: ActiveRun, stages: [TimelineStage] = []
     ) async throws {
         let condition = Condition(type: "Ready", state: state, reason: reason, message: message, since: vm.clock.now())
-        try await vm.store.updateStatus { [version = run.state.agentVersion] status in
+        let trace = Mutex(String?.none)
+        let machine = try await vm.store.updateStatus { [version = run.state.agentVersion] status in
+            if state == .yes, let parent = status.trace.take() { trace.withLock { $0 = parent } }
             status.agentVersion = version
             status.conditions.set(condition)
             status.conditions.clear("GuestReachable")
             status.timeline += stages
         }
+        if !stages.isEmpty { machine.reportStart(endedAt: condition.since, parent: trace.withLock { $0 }) }
         vm.alarms.wake(after: vm.settings.stableRun)
     }
 

@@ -1,8 +1,8 @@
 internal import ArgumentParser
 internal import CoveyModel
 
-/// Where a VM may run.
-struct PlacementOptions: ParsableArguments, Sendable {
+/// Where a VM or a task may run.
+struct SchedulingOptions: ParsableArguments, Sendable {
     @Option(.node) var node: String?
     @Option(.nodeLabels, note: "Use KEY=VALUE.") var nodeLabel: [KeyValue] = []
     @Option(.tolerations) var tolerate: [String] = []
@@ -11,6 +11,24 @@ struct PlacementOptions: ParsableArguments, Sendable {
     @Option(.colocate) var colocate: [GroupRule] = []
     @Option(.priority) var priority: Int?
     @Flag(.preemptible) var preemptible = false
+
+    var placement: Placement {
+        var placement = Placement()
+        placement.node = node
+        placement.nodeLabels = nodeLabel.isEmpty ? nil : nodeLabel.map
+        placement.tolerations = tolerate
+        placement.strategy = strategy
+        placement.spread = spread
+        placement.colocate = colocate
+        placement.priority = priority
+        placement.preemptible = preemptible
+        return placement
+    }
+}
+
+/// Where a VM may run, and what happens when its node is lost.
+struct PlacementOptions: ParsableArguments, Sendable {
+    @OptionGroup var scheduling: SchedulingOptions
     @Option(.onPartition) var onPartition: PartitionPolicy?
     @Flag(name: .customLong("ha"), help: "Restart the VM on another node if its node is lost: --on-partition stop.")
     var isHighlyAvailable = false
@@ -24,15 +42,7 @@ struct PlacementOptions: ParsableArguments, Sendable {
     }
 
     var placement: Placement {
-        var placement = Placement()
-        placement.node = node
-        placement.nodeLabels = nodeLabel.isEmpty ? nil : nodeLabel.map
-        placement.tolerations = tolerate
-        placement.strategy = strategy
-        placement.spread = spread
-        placement.colocate = colocate
-        placement.priority = priority
-        placement.preemptible = preemptible
+        var placement = scheduling.placement
         placement.onPartition = isHighlyAvailable ? .stop : onPartition
         placement.replicateMilliseconds = replicate?.duration?.wholeMilliseconds
         return placement

@@ -7,10 +7,10 @@ internal import Glibc
 /// `covey top`.
 struct TopCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "top", abstract: "Show live resource usage of VMs.",
+        commandName: "top", abstract: "Show live usage of nodes and VMs, and the number of tasks.",
         discussion: """
             On a terminal, refreshes until you press q or Ctrl-C. Otherwise, or with another --output, prints one \
-            sample. Rates are measured between samples.
+            sample. Rates are measured between samples. With named VMs or another --output, only VMs are shown.
 
             Example: covey top
             """)
@@ -47,10 +47,16 @@ struct TopCommand: Verb {
             return 0
         }
         // Rates take two looks, so far apart as the user asked for.
+        let earlier = await overview(client)
         try await Task.sleep(for: pause)
         let now = TopColumns.sorted(try await client.figures(vms), before: before)
+        Standard.output(await overview(client).text(since: earlier))
         try global.printed.list(now, TopColumns.all(before: before)) { $0.name }
         return 0
+    }
+
+    private func overview(_ client: CoveyClient) async -> ClusterOverview {
+        vms.isEmpty ? await ClusterOverview(client) : ClusterOverview()
     }
 
     private func live(_ client: CoveyClient) async throws -> Int32 {
@@ -70,14 +76,12 @@ struct TopCommand: Verb {
     private func watch(_ client: CoveyClient, _ session: TerminalSession) async throws -> Int32 {
         try await withThrowingTaskGroup(of: Int32?.self) { group in
             group.addTask {
-                var before = try await client.figures(vms)
-                try await show(before, before: [], session)
+                var (before, earlier) = ([MachineUse](), ClusterOverview())
                 while true {
-                    // What the user asked for: figures of so long a time.
+                    let (now, cluster) = (try await client.figures(vms), await overview(client))
+                    try await show(now, before: before, below: cluster.text(since: earlier), session)
+                    (before, earlier) = (now, cluster)
                     try await Task.sleep(for: pause)
-                    let now = try await client.figures(vms)
-                    try await show(now, before: before, session)
-                    before = now
                 }
             }
             group.addTask {
@@ -104,11 +108,13 @@ struct TopCommand: Verb {
         }
     }
 
-    private func show(_ uses: [MachineUse], before: [MachineUse], _ session: TerminalSession) async throws {
+    private func show(_ uses: [MachineUse], before: [MachineUse], below head: String, _ session: TerminalSession)
+        async throws
+    {
         let size = TerminalWindow.size ?? TerminalSize(columns: 80, rows: 24)
         let sorted = TopColumns.sorted(uses, before: before)
         let table = try Output(format: .table).text(sorted, TopColumns.all(before: before)) { $0.name }
-        var lines = table.split(separator: "\n", omittingEmptySubsequences: false).map { String($0) }
+        var lines = (head + table).split(separator: "\n", omittingEmptySubsequences: false).map { String($0) }
         lines.insert("covey top   \(uses.count) \(uses.count == 1 ? "VM" : "VMs")   q quits", at: 0)
         // Each line over the one before, without a blank screen in between.
         let shown = lines.prefix(max(1, size.rows - 1)).map { $0.prefix(size.columns) + "\u{1B}[K\r\n" }.joined()

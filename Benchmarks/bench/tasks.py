@@ -1,0 +1,52 @@
+"""Tasks, and what metrics cost."""
+
+import socket
+import statistics
+import tempfile
+import time
+
+from .access import serving
+from .daemon import Daemon
+from .figures import Figure, against, alone
+from .stores import bench, milliseconds
+
+
+def task_run(daemon: Daemon, rounds: int, _: str) -> list[Figure]:
+    """covey task run busybox true, from its start to its end. Reference: covey run --rm busybox true."""
+
+    def timed(*verb: str) -> float:
+        start = time.monotonic()
+        daemon.run(*verb, "busybox", "true")
+        return (time.monotonic() - start) * 1000
+
+    pairs = [(timed("task", "run"), timed("run", "--rm")) for _round in range(2 * rounds)]
+    return [against("task-run", [pair[0] for pair in pairs], [pair[1] for pair in pairs], "ms", "run --rm", goal="1.1")]
+
+
+def task_rate(_: None, rounds: int, programs: str) -> list[Figure]:
+    """The first 500 of 1,000 and of 10,000 queued tasks, with the simulated driver and SQLite, all files in memory."""
+
+    def rate(queued: int) -> float:
+        with tempfile.TemporaryDirectory(prefix="covey-bench-", dir="/dev/shm") as directory:
+            return float(bench(programs, "task-rate", directory, str(queued))["rate"][0])
+
+    pairs = [(rate(1000), rate(10000)) for _round in range(min(rounds, 3))]
+    short, long = ([1000 / pair[index] for pair in pairs] for index in (0, 1))
+    return [
+        alone("task-rate", [pair[0] for pair in pairs], "/s", goal="200", better="more"),
+        against("task-time-10000", long, short, "ms", "1,000 queued", goal="1"),
+    ]
+
+
+def metrics(_: None, rounds: int, programs: str) -> list[Figure]:
+    """A read of a VM with a token, from a daemon with http.listen. Reference: a daemon without, which records none."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        listen = f"127.0.0.1:{probe.getsockname()[1]}"
+    limits = {"COVEY_API_LIMITS_READS": "100000", "COVEY_API_LIMITS_WRITES": "100000"}
+
+    def read(place: list[str]) -> float:
+        return float(statistics.median(milliseconds(bench(programs, "remote", "costs", *place, "a", "1")["read"])))
+
+    with serving(programs, **limits) as off, serving(programs, COVEY_HTTP_LISTEN=listen, **limits) as on:
+        pairs = [(read(on), read(off)) for _round in range(3 * rounds)]
+    return [against("metrics-read", [pair[0] for pair in pairs], [pair[1] for pair in pairs], "ms", "no metrics", goal="1.03")]

@@ -1,0 +1,49 @@
+internal import CoveyControl
+internal import CoveyModel
+internal import CoveyNode
+internal import CoveySQLiteStore
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyTesting
+internal import Foundation
+internal import Logging
+
+/// The task controller and a node agent on a simulated host with 32 CPUs, over SQLite.
+struct TaskRate {
+    private static let measured = 500
+
+    let folder: String
+    let queued: Int
+
+    /// Tasks per second (`rate`), from the controller's start until the 500th has succeeded.
+    func run() async throws -> [String: [Double]] {
+        let store = try await SQLiteStore.open("\(folder)/store.sqlite")
+        let now: @Sendable () -> Timestamp = { Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000)) }
+        let ids = IdentifierSource(time: now)
+        let (repositories, node) = (try await Repositories.open(store, ids: ids, now: now), ids.next(Node.self))
+        try await repositories.nodes.register(.simulated("n", id: node, cpus: 32, memory: .gibibytes(64)))
+        var spec = TaskSpec(
+            program: Program(arguments: ["exit", "0"]), machine: MachineSpec(image: "busybox", ready: .agent))
+        (spec.machine.imageID, spec.machine.kernelID) = try await SimulatedNode.artifacts(repositories, node)
+        var last: Metadata<BatchTask>?
+        for number in 1...queued {
+            let task = try await repositories.tasks.create(
+                .standard, name: "t\(number)", spec: spec, requestID: "t\(number)")
+            if number == Self.measured { last = task.metadata }
+        }
+        guard let last else { throw CoveyError(.invalid, "queue at least \(Self.measured) tasks") }
+        let agent = try SimulatedNode.agent(folder, repositories, node, now)
+        let controller = TaskController(repositories, node: node, now: now, logger: Logger(label: "bench"))
+        let loops = [Task { try await agent.run() }, Task { try await controller.run() }]
+        let taken = try await seconds {
+            try await withDeadline(.seconds(300), "running the tasks") {
+                for try await _ in repositories.tasks.watch(last)
+                where try await repositories.tasks.get(last.id).status.phase == .succeeded { return }
+            }
+        }
+        for loop in loops { loop.cancel() }
+        for loop in loops { _ = await loop.result }
+        try await store.close()
+        return ["rate": [Double(Self.measured) / taken]]
+    }
+}

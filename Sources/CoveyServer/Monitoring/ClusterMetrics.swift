@@ -1,0 +1,85 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveyTelemetry
+
+/// The metrics that are read from the store at a scrape. Every node reports the same, so they outlive any one node.
+struct ClusterMetrics {
+    let context: ServiceContext
+    private var repositories: Repositories { context.repositories }
+
+    func collect(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
+        var queue = MetricFamily("covey_scheduler_queue_length", .gauge, "VMs that wait for a node or for capacity.")
+        queue.add(try await repositories.placements.queueLength())
+        return try await [queue] + nodes() + workloads(machines) + pools()
+    }
+
+    private func nodes() async throws -> [MetricFamily] {
+        let members = try await repositories.placements.view(from: context.settings.node).members
+        let gauges: [(String, String, (ClusterView.Member) -> Int64?)] = [
+            ("up", "Whether the node sends heartbeats.", { $0.isPresent ? 1 : 0 }),
+            ("voter", "Whether the node runs a voting etcd member.", { $0.node.status.voter ? 1 : 0 }),
+            ("cordoned", "Whether an operator keeps new VMs off the node.", { $0.node.spec.cordoned ? 1 : 0 }),
+            (
+                "under_pressure",
+                "Whether the node takes no new VMs because of its disk, its memory or failing starts.",
+                { member in
+                    member.node.status.conditions.contains { $0.type == Condition.schedulable && $0.state == .no }
+                        ? 1 : 0
+                }
+            ),
+            ("cpus", "The node's CPUs.", { Int64($0.node.status.cpus) }),
+            ("memory_bytes", "The node's memory.", { $0.node.status.memory.bytes }),
+            ("disk_bytes", "The size of the node's file system for VMs.", { $0.node.status.disk?.bytes }),
+            ("reserved_cpus", "The CPUs of the node's VMs.", { Int64($0.reserved.cpus) }),
+            ("reserved_memory_bytes", "The memory of the node's VMs.", { $0.reserved.memory.bytes }),
+            ("reserved_disk_bytes", "The disks of the node's VMs.", { $0.reserved.disk.bytes }),
+        ]
+        return gauges.map { name, help, read in
+            members.reduce(into: MetricFamily("covey_node_\(name)", .gauge, help)) { family, member in
+                if let value = read(member) { family.add(value, ["node": member.node.metadata.name]) }
+            }
+        }
+    }
+
+    private func workloads(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
+        var vms = MetricFamily("covey_vms", .gauge, "VMs by phase.")
+        var tasks = MetricFamily("covey_tasks", .gauge, "Tasks that are queued or have a VM.")
+        var limits = MetricFamily("covey_quota_limit", .gauge, "A tenant's limits. Sizes are bytes.")
+        var usage = MetricFamily("covey_quota_usage", .gauge, "What counts against those limits.")
+        let phases = Dictionary(grouping: try await context.shown(machines), by: \.metadata.tenant)
+            .mapValues { $0.map(\.status.phase) }
+        let counts = try await repositories.tasks.counts()
+        for tenant in try await repositories.tenants.list() {
+            let name = "\(tenant)"
+            for phase in MachinePhase.allCases {
+                vms.add(phases[name]?.count { $0 == phase } ?? 0, ["tenant": name, "phase": phase.rawValue])
+            }
+            tasks.add(counts[name]?.queued ?? 0, ["tenant": name, "phase": "queued"])
+            tasks.add(counts[name]?.running ?? 0, ["tenant": name, "phase": "running"])
+            guard try await !repositories.tenants.quota(of: name).values.isEmpty,
+                let account = try await ifFound({ try await repositories.tenants.get(tenant) })
+            else { continue }
+            for item in QuotaItem.allCases where item.isCounted {
+                guard let limit = account.spec.quota[item] else { continue }
+                limits.add(limit, ["tenant": name, "item": item.rawValue])
+                usage.add(account.status.usage[item] ?? 0, ["tenant": name, "item": item.rawValue])
+            }
+        }
+        return [vms, tasks, limits, usage]
+    }
+
+    private func pools() async throws -> [MetricFamily] {
+        let pools = try await repositories.pools.list().items
+        let metrics: [(String, MetricFamily.Kind, String, (Pool) -> Int64)] = [
+            ("desired_vms", .gauge, "The pool's size.", { Int64($0.spec.size) }),
+            ("ready_vms", .gauge, "The pool's VMs that can be claimed.", { Int64($0.status.ready) }),
+            ("hits_total", .counter, "Claims that got a pre-warmed VM.", { $0.status.hits }),
+            ("waits_total", .counter, "Claims that found the pool empty.", { $0.status.waits }),
+        ]
+        return metrics.map { name, kind, help, read in
+            pools.reduce(into: MetricFamily("covey_pool_\(name)", kind, help)) { family, pool in
+                family.add(read(pool), ["tenant": pool.metadata.tenant, "pool": pool.metadata.name])
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+package import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+package import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.v1.Tasks`.
+package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
+    private let context: ServiceContext
+    private var tasks: Tasks { context.repositories.tasks }
+
+    /// Creates the service.
+    package init(_ context: ServiceContext) { self.context = context }
+
+    package func submit(request: Covey_V1_SubmitTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task
+    {
+        let submission = TaskSubmission(
+            context: context, request: try TaskRequest(request), tenant: try Tenant(named: request.tenant),
+            requestID: context.requestID(request.requestID))
+        return Covey_V1_Task(try await submission.store())
+    }
+
+    package func get(request: Covey_V1_GetTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task {
+        Covey_V1_Task(try await task(request.tenant, request.name))
+    }
+
+    package func list(request: Covey_V1_ListTasksRequest, context call: ServerContext) async throws
+        -> Covey_V1_ListTasksResponse
+    {
+        let parent = request.hasParent ? try await task(request.tenant, request.parent).metadata.name : nil
+        let page = try await tasks.page(
+            try Tenant(named: request.tenant), parent: parent, token: request.pageToken,
+            limit: try Page<BatchTask>.size(request.pageSize))
+        return .with { ($0.items, $0.nextPageToken) = (page.tasks.map { Covey_V1_Task($0) }, page.next) }
+    }
+
+    package func watch(
+        request: Covey_V1_GetTaskRequest, response: RPCWriter<Covey_V1_Task>, context call: ServerContext
+    )
+        async throws
+    {
+        let metadata = try await task(request.tenant, request.name).metadata
+        for try await change in tasks.watch(metadata) {
+            switch change {
+            case .listed(let listing):
+                guard let task = listing.items.first else { return }
+                try await response.write(Covey_V1_Task(task))
+            case .updated(let task): try await response.write(Covey_V1_Task(task))
+            case .removed: return
+            case .setAside: throw CoveyError(.corrupt, "the record of task \(metadata.name) cannot be read")
+            }
+        }
+    }
+
+    package func logs(
+        request: Covey_V1_TaskLogsRequest, response: RPCWriter<Covey_V1_TaskLogsResponse>, context call: ServerContext
+    ) async throws {
+        let task = try await task(request.tenant, request.name)
+        let attempt = try task.attempt(request.hasAttempt ? Int(request.attempt) : nil)
+        guard let node = attempt.node else { return }
+        let position = TaskLogPosition(stdout: max(request.stdoutOffset, 0), stderr: max(request.stderrOffset, 0))
+        try await context.gateway.taskLog(on: node, task, attempt, from: position, follow: request.follow) { piece in
+            try await response.write(
+                .with { ($0.chunk, $0.offset) = (Covey_V1_LogsResponse(piece.chunk), piece.offset) })
+        }
+    }
+
+    package func download(
+        request: Covey_V1_DownloadTaskFileRequest, response: RPCWriter<Covey_V1_DownloadTaskFileResponse>,
+        context call: ServerContext
+    ) async throws {
+        let task = try await task(request.tenant, request.name)
+        let attempt = try task.attempt(request.hasAttempt ? Int(request.attempt) : nil)
+        let index = try task.index(ofCollected: request.path, in: attempt)
+        try await context.gateway.taskFile(on: attempt.node ?? context.settings.node, index, of: task, attempt) {
+            bytes in
+            try await response.write(.with { $0.data = .init(bytes) })
+        }
+    }
+
+    package func cancel(request: Covey_V1_ChangeTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task
+    {
+        Covey_V1_Task(try await tasks.cancel(try await task(request.tenant, request.name).metadata.id))
+    }
+
+    package func retry(request: Covey_V1_ChangeTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task {
+        let task = try await task(request.tenant, request.name)
+        if !task.spec.machine.shares.isEmpty {
+            try Caller.acting.require(
+                Permission(.hostShare, .use), in: try Tenant(named: request.tenant),
+                for: "a task with a directory of the host")
+        }
+        return Covey_V1_Task(try await tasks.retry(task.metadata.id, requestID: context.requestID(request.requestID)))
+    }
+
+    package func delete(request: Covey_V1_DeleteTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task
+    {
+        let task = try await task(request.tenant, request.name)
+        let (name, status) = (task.metadata.name, task.status)
+        guard request.force || task.spec.isAborted || status.openAttempt == nil && status.children?.active ?? 0 == 0
+        else {
+            throw CoveyError(
+                .conflict, "task \(name) is running",
+                remedy: "cancel it first (covey task cancel \(name)), or force the removal (covey task rm -f \(name))",
+                resource: ResourceReference("task", name))
+        }
+        return Covey_V1_Task(try await tasks.cancel(task.metadata.id, deletes: true))
+    }
+
+    package func count(request: Covey_V1_CountTasksRequest, context call: ServerContext) async throws
+        -> Covey_V1_CountTasksResponse
+    {
+        let counts = try await tasks.counts(try Tenant(named: request.tenant)).values.first ?? TaskCounts()
+        return .with { ($0.running, $0.queued) = (Int64(counts.running), Int64(counts.queued)) }
+    }
+
+    private func task(_ tenant: String, _ name: String) async throws -> BatchTask {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a task") }
+        return try await tasks.get(try Tenant(named: tenant), name)
+    }
+}

@@ -1,0 +1,74 @@
+import CoveyClient
+import CoveyModel
+import CoveyStore
+import Testing
+
+@Suite(.timeLimit(.minutes(10))) struct TaskServiceTests {
+    private static func request(_ change: (inout TaskRequest) -> Void = { _ in }) -> TaskRequest {
+        var request = TaskRequest(MachineRequest(image: "base"))
+        (request.machine.name, request.machine.program) = ("t", Program(arguments: ["true"]))
+        change(&request)
+        return request
+    }
+
+    @Test("what could never run is refused at submission, and nothing is stored")
+    func refusals() async throws {
+        let cases: [(String, ErrorCode, TaskRequest)] = [
+            ("not a valid minute", .invalid, Self.request { $0.options.schedule = TaskSchedule(cron: "61 * * * *") }),
+            ("matches no date", .invalid, Self.request { $0.options.schedule = TaskSchedule(cron: "0 0 31 2 *") }),
+            (
+                "time zone", .invalid,
+                Self.request { $0.options.schedule = TaskSchedule(cron: "@daily", timeZone: "Mars/Olympus") }
+            ),
+            ("after itself", .invalid, Self.request { $0.after = ["t"] }),
+            ("absent", .notFound, Self.request { $0.after = ["absent"] }),
+            ("absent", .notFound, Self.request { $0.machine.image = "absent" }),
+            ("even if it were empty", .invalid, Self.request { $0.machine.placement.nodeLabels = ["gpu": "yes"] }),
+            ("needs a command", .invalid, Self.request { $0.machine.program = nil }),
+            ("restart policy", .invalid, Self.request { $0.machine.restart = .always }),
+            ("exactly one", .invalid, Self.request { $0.pool = "p" }),
+            (
+                "by the snapshot", .invalid,
+                Self.request { ($0.machine.image, $0.snapshot, $0.machine.cpus) = ("", "s", 2) }
+            ),
+            ("--count", .invalid, Self.request { $0.options.count = 0 }),
+            ("absolute path", .invalid, Self.request { $0.options.collect = ["out"] }),
+        ]
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            for (text, code, request) in cases {
+                let error = await failure { try await cluster.local { try await $0.submitTask(request) } }
+                #expect(error?.code == code && error?.message.contains(text) == true, "\(text): \(error as Any)")
+            }
+            #expect(try await cluster.local { try await $0.listTasks() } == [])
+        }
+    }
+
+    @Test("a submission is idempotent, keeps its image, and belongs to its tenant")
+    func submission() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            let request = Self.request {
+                ($0.options.timeoutMilliseconds, $0.options.collect) = (5000, ["/out"])
+                $0.options.schedule = TaskSchedule(cron: "@daily", timeZone: "Europe/Berlin", overlap: .replace)
+            }
+            let first = try await cluster.local { try await $0.submitTask(request, requestID: "one") }
+            #expect(
+                try await cluster.local { try await $0.submitTask(request, requestID: "one") }.metadata.id
+                    == first.metadata.id)
+            #expect(
+                try await cluster.repositories.tasks.get(first.metadata.id).spec == first.spec
+                    && first.spec.options == request.options)
+            #expect(await failure { try await cluster.local { try await $0.deleteImage("base") } }?.code == .conflict)
+            let stranger = try await cluster.token("admin")
+            #expect(
+                await failure { try await cluster.remote(stranger) { try await $0.task("\(first.metadata.id)") } }?.code
+                    == .notFound)
+            let lacking = try await cluster.token("task:* vm:create", in: nil)
+            let pooled = Self.request { ($0.machine.image, $0.pool) = ("", "p") }
+            #expect(
+                await failure { try await cluster.remote(lacking) { try await $0.submitTask(pooled) } }?.code == .denied
+            )
+        }
+    }
+}
