@@ -9,6 +9,7 @@ rule_files:
 scrape_configs:
   - job_name: covey
     authorization: &token
+      type: Bearer
       credentials_file: covey-token
     tls_config: &tls
       ca_file: covey-ca.pem

@@ -40,7 +40,9 @@ struct ClusterMonitor {
         (self.cluster, directory) = (cluster, "\(cluster.directory)/monitor")
         try makeFolder(directory)
         try await cluster.a.succeed("role", "create", "prometheus", "--allow", "metrics:read")
-        let token = try await cluster.a.succeed("token", "create", "prometheus", "--role", "prometheus", "-q").bytes
+        let token = try await cluster.a.succeed(
+            "token", "create", "prometheus", "--role", "prometheus", "--all-tenants", "-q"
+        ).bytes
         var configuration = try readText("\(Self.files)/prometheus.yml").replacing("15s", with: "2s")
         for host in cluster.hosts { configuration.replace("host-\(host.name).example.com", with: host.address) }
         for (name, bytes) in [
