@@ -5,7 +5,7 @@ extension CoveyClient {
     /// Asks for a volume.
     package func createVolume(
         _ name: String, size: ByteCount, format: VolumeFormat = .ext4, labels: [String: String] = [:],
-        requestID: String = requestID()
+        on node: String? = nil, requestID: String = requestID()
     ) async throws -> Mutation<Volume> {
         var message = Covey_V1_CreateVolumeRequest()
         message.tenant = tenant
@@ -14,6 +14,7 @@ extension CoveyClient {
         message.labels = labels
         message.sizeBytes = size.bytes
         message.format = format.wire
+        if let node { message.node = node }
         let request = message
         return try await repeatable { try mutation(try await volumes.create(request, options: options)) }
     }

@@ -252,7 +252,7 @@ package struct Daemon: Sendable {
             { try await controllers.run() }, { try await agent.run() }, { try await history.run() },
             { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
-        loops += telemetry.loops(server, state)
+        loops += telemetry.loops(server, state, member)
         if let peers, let own = cluster.identity {
             let certificates = CertificateController(
                 host: cluster, identity: own, contact: contact, trust: repositories.trust, peers: peers,

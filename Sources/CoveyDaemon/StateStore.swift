@@ -74,12 +74,15 @@ struct StateStore: Sendable {
     func close() async throws { try await open.close() }
 
     /// The health of its etcd members.
-    var metrics: [MetricFamily] {
+    ///
+    /// - Parameter own: The name under which other nodes know the member that this one reaches on loopback.
+    func metrics(own: String?) -> [MetricFamily] {
         var up = MetricFamily("covey_etcd_member_up", .gauge, "Whether the etcd member responds to this node.")
         var leader = MetricFamily("covey_etcd_member_leader", .gauge, "Whether the etcd member is the leader.")
         for member in open.members() {
-            up.add(member.isUp ? 1 : 0, ["member": member.endpoint])
-            leader.add(member.isUp && member.isLeader ? 1 : 0, ["member": member.endpoint])
+            let name = member.endpoint.hasPrefix("127.") ? own ?? member.endpoint : member.endpoint
+            up.add(member.isUp ? 1 : 0, ["member": name])
+            leader.add(member.isUp && member.isLeader ? 1 : 0, ["member": name])
         }
         return [up, leader]
     }

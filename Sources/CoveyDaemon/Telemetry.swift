@@ -30,14 +30,16 @@ struct Telemetry: Sendable {
 
     func measured(_ store: any Store) -> any Store { http == nil ? store : MeasuredStore(base: store) }
 
-    func loops(_ server: APIServer, _ state: StateStore) -> [@Sendable () async throws -> Void] {
+    func loops(_ server: APIServer, _ state: StateStore, _ member: OwnMember?) -> [@Sendable () async throws -> Void] {
         var loops: [@Sendable () async throws -> Void] = []
         if let tracer {
             loops.append { try await tracer.run { logger.warning("cannot send traces", metadata: ["error": "\($0)"]) } }
         }
         if let http {
             loops.append {
-                try await server.serveHTTP(at: http) { PrometheusRegistry.installed.collect() + state.metrics }
+                try await server.serveHTTP(at: http) {
+                    PrometheusRegistry.installed.collect() + state.metrics(own: member?.votingEndpoint)
+                }
             }
         }
         return loops

@@ -253,9 +253,21 @@ package nonisolated struct Covey_V1_CreateVolumeRequest: Sendable {
   /// Default: ext4.
   package var format: Covey_V1_VolumeFormat = .unspecified
 
+  /// The node that gets it, by name or ID. Default: the one that is called.
+  package var node: String {
+    get {_node ?? String()}
+    set {_node = newValue}
+  }
+  /// Returns true if `node` has been explicitly set.
+  package var hasNode: Bool {self._node != nil}
+  /// Clears the value of `node`. Subsequent reads from it will return its default value.
+  package mutating func clearNode() {self._node = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _node: String? = nil
 }
 
 package nonisolated struct Covey_V1_GetVolumeRequest: Sendable {
@@ -717,7 +729,7 @@ nonisolated extension Covey_V1_VolumeMutation: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_CreateVolumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVolumeRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{3}size_bytes\0\u{1}format\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{3}size_bytes\0\u{1}format\0\u{2}J\u{6}node\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -731,12 +743,17 @@ nonisolated extension Covey_V1_CreateVolumeRequest: SwiftProtobuf.Message, Swift
       case 4: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
       case 5: try { try decoder.decodeSingularInt64Field(value: &self.sizeBytes) }()
       case 6: try { try decoder.decodeSingularEnumField(value: &self.format) }()
+      case 400: try { try decoder.decodeSingularStringField(value: &self._node) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.tenant.isEmpty {
       try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
     }
@@ -755,6 +772,9 @@ nonisolated extension Covey_V1_CreateVolumeRequest: SwiftProtobuf.Message, Swift
     if self.format != .unspecified {
       try visitor.visitSingularEnumField(value: self.format, fieldNumber: 6)
     }
+    try { if let v = self._node {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 400)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -765,6 +785,7 @@ nonisolated extension Covey_V1_CreateVolumeRequest: SwiftProtobuf.Message, Swift
     if lhs.labels != rhs.labels {return false}
     if lhs.sizeBytes != rhs.sizeBytes {return false}
     if lhs.format != rhs.format {return false}
+    if lhs._node != rhs._node {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -67,12 +67,16 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
         let machines = try await context.repositories.machines.list().items.filter { $0.spec.kernelID == id }
         let snapshots = try await context.repositories.snapshots.list().items
             .filter { $0.spec.content.kernelID == id }
-        if (machines.map(\.metadata.tenant) + snapshots.map(\.metadata.tenant)).contains(where: {
-            $0 != kernel.metadata.tenant
-        }) {
+        let tasks = try await context.repositories.tasks.list().items
+            .filter { $0.spec.machine.kernelID == id && !$0.status.phase.isFinal }
+        let tenants = machines.map(\.metadata.tenant) + snapshots.map(\.metadata.tenant) + tasks.map(\.metadata.tenant)
+        if tenants.contains(where: { $0 != kernel.metadata.tenant }) {
             throw CoveyError.usedByOtherTenant("kernel", kernel.metadata.name)
         }
-        for (kind, names) in [("vm", machines.map(\.metadata.name)), ("snapshot", snapshots.map(\.metadata.name))] {
+        for (kind, names) in [
+            ("vm", machines.map(\.metadata.name)), ("snapshot", snapshots.map(\.metadata.name)),
+            ("task", tasks.map(\.metadata.name)),
+        ] {
             guard let user = names.first else { continue }
             throw CoveyError(
                 .conflict, "kernel \(kernel.metadata.name) is used by \(names.count) \(kind), such as \(user)",

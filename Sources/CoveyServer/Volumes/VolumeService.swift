@@ -16,6 +16,13 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         try Names.checkLabel(request.name, kind: "volume")
         try context.validation.check(labels: request.labels)
         let size = try context.validation.volumeSize(ByteCount(request.sizeBytes))
+        if request.hasNode {
+            let node = try await context.repositories.nodes.get(named: request.node).metadata.id
+            let refusal = CoveyError(
+                .unavailable, "node \(request.node) cannot be reached from this daemon", remedy: "run the command there"
+            )
+            if node != context.settings.node { throw OnOtherNode(node, refusal: refusal) }
+        }
         let made = try await context.repositories.volumes.create(
             try Tenant(named: request.tenant), name: request.name, labels: request.labels,
             spec: VolumeSpec(size: size, format: try VolumeFormat.optional(request.format, "format") ?? .ext4),

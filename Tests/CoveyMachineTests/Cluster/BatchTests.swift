@@ -77,7 +77,8 @@ struct BatchTests {
         try await monitor.expect(
             #"sum(covey_rpc_calls_total{method="covey.v1.VirtualMachines/Create",code="ok"})"#, "2")
         try await monitor.expect(#"count(covey_vm_memory_bytes{vm="web",instance="b"} > 1e7)"#, "1")
-        try await monitor.expect("sum by (instance) (covey_etcd_member_leader)", "1", "1", "1")
+        try await monitor.expect("sum by (member) (covey_etcd_member_leader) > 0", "3")
+        try await monitor.expect("sum by (member) (covey_etcd_member_up)", "3", "3", "3")
         let queries = try await runProgram(
             "jq", ["-r", ".panels[].targets[]?.expr", "\(ClusterMonitor.files)/covey-dashboard.json"]
         ).lines
@@ -98,6 +99,8 @@ struct BatchTests {
         #expect(
             top.lines.count { $0.contains("ready") && $0.contains("% of") } == 3 && top.text.contains("db"), "\(top)")
         try await a.succeed("rm", "-f", "web", "db")
+        // The volume is missing, and has to be created where the task is to run.
+        try await a.succeed("task", "run", "--node", "b", "--volume", "new:/v", "busybox", "touch", "/v/f")
     }
 
     private func runTasks(_ cluster: LocalCluster, _ monitor: ClusterMonitor) async throws {
@@ -122,6 +125,7 @@ struct BatchTests {
             if Soak.isOn { try await victim.powerOff() } else { try await victim.stop(SIGKILL) }
             try await monitor.expect(
                 #"count(ALERTS{alertname="CoveyNodeDown",alertstate="firing",node="\#(victim.name)"})"#, "1")
+            if Soak.isOn { try await monitor.expect("count(max by (member) (covey_etcd_member_up) == 0)", "1") }
             // One of them leads.
             for survivor in survivors {
                 try await survivor.stop(SIGKILL)

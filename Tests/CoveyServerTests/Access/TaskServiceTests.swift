@@ -44,7 +44,7 @@ import Testing
         }
     }
 
-    @Test("a submission is idempotent, keeps its image, and belongs to its tenant")
+    @Test("a submission is idempotent, keeps its image and kernel, and belongs to its tenant")
     func submission() async throws {
         try await TestCluster.with { cluster in
             try await cluster.addBase()
@@ -60,6 +60,7 @@ import Testing
                 try await cluster.repositories.tasks.get(first.metadata.id).spec == first.spec
                     && first.spec.options == request.options)
             #expect(await failure { try await cluster.local { try await $0.deleteImage("base") } }?.code == .conflict)
+            #expect(await failure { try await cluster.local { try await $0.deleteKernel("base") } }?.code == .conflict)
             let stranger = try await cluster.token("admin")
             #expect(
                 await failure { try await cluster.remote(stranger) { try await $0.task("\(first.metadata.id)") } }?.code

@@ -32,7 +32,8 @@ struct MissingVolumes: Sendable {
         for name in missing {
             if !dryRun {
                 try await client.finishShowing(
-                    try await client.createVolume(name, size: Self.size).operation, quiet: true)
+                    try await client.createVolume(name, size: Self.size, on: request.placement.node).operation,
+                    quiet: true)
             }
             if !quiet {
                 Standard.error("covey: \(dryRun ? "would create" : "created") volume \(name) (\(Self.size), sparse)\n")

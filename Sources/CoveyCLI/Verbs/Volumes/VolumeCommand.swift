@@ -56,6 +56,9 @@ struct VolumeCreateCommand: Verb {
     @Flag(help: "Do not create a file system.")
     var raw = false
 
+    @Option(help: "Create it on this node instead of the one that is called.")
+    var node: String?
+
     @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
     var label: [KeyValue] = []
 
@@ -65,7 +68,7 @@ struct VolumeCreateCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let asked = try await client.createVolume(
-                name, size: size, format: raw ? .raw : .ext4, labels: label.map)
+                name, size: size, format: raw ? .raw : .ext4, labels: label.map, on: node)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
             try global.printed.mutated(try await client.volume(name), name: name)
             return 0
