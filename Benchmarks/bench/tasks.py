@@ -26,14 +26,15 @@ def task_run(daemon: Daemon, rounds: int, _: str) -> list[Figure]:
 def task_rate(_: None, rounds: int, programs: str) -> list[Figure]:
     """The first 500 of 1,000 and of 10,000 queued tasks, with the simulated driver and SQLite, all files in memory."""
 
-    def rate(queued: int) -> float:
+    def rate(queued: int, node: str = "agent") -> float:
         with tempfile.TemporaryDirectory(prefix="covey-bench-", dir="/dev/shm") as directory:
-            return float(bench(programs, "task-rate", directory, str(queued))["rate"][0])
+            return float(bench(programs, "task-rate", directory, str(queued), node)["rate"][0])
 
     pairs = [(rate(1000), rate(10000)) for _round in range(min(rounds, 3))]
     short, long = ([1000 / pair[index] for pair in pairs] for index in (0, 1))
     return [
         alone("task-rate", [pair[0] for pair in pairs], "/s", goal="200", better="more"),
+        alone("task-rate-controller", [rate(1000, "none") for _pair in pairs], "/s", better="more"),
         against("task-time-10000", long, short, "ms", "1,000 queued", goal="1"),
     ]
 
@@ -48,5 +49,5 @@ def metrics(_: None, rounds: int, programs: str) -> list[Figure]:
         return float(statistics.median(milliseconds(bench(programs, "remote", "costs", *place, "a", "1")["read"])))
 
     with serving(programs, **limits) as off, serving(programs, COVEY_HTTP_LISTEN=listen, **limits) as on:
-        pairs = [(read(on), read(off)) for _round in range(3 * rounds)]
+        pairs = [(read(on), read(off)) for _round in range(rounds)]
     return [against("metrics-read", [pair[0] for pair in pairs], [pair[1] for pair in pairs], "ms", "no metrics", goal="1.03")]

@@ -45,8 +45,10 @@ enum CoveyBench {
                 answer = try await PlacementRate(
                     place: arguments[1], machines: try number(arguments[2]), rounds: try number(arguments[3])
                 ).run()
-            case ("task-rate", 2):
-                answer = try await TaskRate(folder: arguments[1], queued: try number(arguments[2])).run()
+            case ("task-rate", 3):
+                answer = try await TaskRate(
+                    folder: arguments[1], queued: try number(arguments[2]), hasAgent: arguments[3] == "agent"
+                ).run()
             case ("steady-writes", 3):
                 try await SteadyWrites(
                     place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
@@ -66,7 +68,7 @@ enum CoveyBench {
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
-                        | task-rate FOLDER QUEUED | steady-writes ours|bare ADDRESS SECONDS \
+                        | task-rate FOLDER QUEUED agent|none | steady-writes ours|bare ADDRESS SECONDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)
             }

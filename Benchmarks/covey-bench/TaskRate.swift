@@ -14,6 +14,8 @@ struct TaskRate {
 
     let folder: String
     let queued: Int
+    /// Whether the node agent runs. Without it, each VM is removed with a result as soon as it is stored.
+    let hasAgent: Bool
 
     /// Tasks per second (`rate`), from the controller's start until the 500th has succeeded.
     func run() async throws -> [String: [Double]] {
@@ -34,7 +36,10 @@ struct TaskRate {
         guard let last else { throw CoveyError(.invalid, "queue at least \(Self.measured) tasks") }
         let agent = try SimulatedNode.agent(folder, repositories, node, now)
         let controller = TaskController(repositories, node: node, now: now, logger: Logger(label: "bench"))
-        let loops = [Task { try await agent.run() }, Task { try await controller.run() }]
+        let loops = [
+            Task { try await hasAgent ? agent.run() : finishAtOnce(on: node, repositories) },
+            Task { try await controller.run() },
+        ]
         let taken = try await seconds {
             try await withDeadline(.seconds(300), "running the tasks") {
                 for try await _ in repositories.tasks.watch(last)
@@ -45,5 +50,23 @@ struct TaskRate {
         for loop in loops { _ = await loop.result }
         try await store.close()
         return ["rate": [Double(Self.measured) / taken]]
+    }
+
+    private func finishAtOnce(on node: NodeID, _ repositories: Repositories) async throws {
+        try await withThrowingDiscardingTaskGroup { group in
+            for try await change in repositories.machines.watch(node: node) {
+                let machines: [VirtualMachine] =
+                    switch change {
+                    case .listed(let listing): listing.items
+                    case .updated(let machine): [machine]
+                    case .removed, .setAside: []
+                    }
+                for machine in machines {
+                    group.addTask {
+                        try await repositories.machines.remove(machine.metadata.id, result: AttemptResult(.succeeded))
+                    }
+                }
+            }
+        }
     }
 }

@@ -13,7 +13,8 @@ package struct CallChain: ServerInterceptor {
     /// The same for what the peer may do on this host, as ``HostRights/text``.
     package static let rightsKey = "covey-peer-rights"
     /// How long a remote caller waits for the news that it is throttled. One that ignores the retry delay is slowed by it.
-    private static let throttlingPause = Duration.milliseconds(250)
+    /// It varies, or that caller's loops would all come back at the same moment, and hold up everybody else.
+    private static var throttlingPause: Duration { .milliseconds(Int.random(in: 200...800)) }
 
     private let callers: CallerSource
     private let rules: [String: MethodRule]
