@@ -1,7 +1,6 @@
 """Tasks, and what metrics cost."""
 
 import socket
-import statistics
 import tempfile
 import time
 
@@ -43,11 +42,7 @@ def metrics(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read of a VM with a token, from a daemon with http.listen. Reference: a daemon without, which records none."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         listen = f"127.0.0.1:{probe.getsockname()[1]}"
-    limits = {"COVEY_API_LIMITS_READS": "100000", "COVEY_API_LIMITS_WRITES": "100000"}
-
-    def read(place: list[str]) -> float:
-        return float(statistics.median(milliseconds(bench(programs, "remote", "costs", *place, "a", "1")["read"])))
-
+    limits = {"COVEY_API_LIMITS_READS": "100000"}
     with serving(programs, **limits) as off, serving(programs, COVEY_HTTP_LISTEN=listen, **limits) as on:
-        pairs = [(read(on), read(off)) for _round in range(rounds)]
-    return [against("metrics-read", [pair[0] for pair in pairs], [pair[1] for pair in pairs], "ms", "no metrics", goal="1.03")]
+        times = bench(programs, "compare-reads", *on, *off, str(rounds))
+    return [against("metrics-read", milliseconds(times["ours"]), milliseconds(times["other"]), "ms", "no metrics", goal="1.03")]

@@ -54,6 +54,12 @@ enum CoveyBench {
                     place: arguments[2], limit: .seconds(try number(arguments[3])), isBare: arguments[1] == "bare"
                 ).run()
                 answer = [:]
+            case ("compare-reads", 5):
+                let (ours, other) = (
+                    RemoteCalls(socket: arguments[1], port: try number(arguments[2]), tenant: "a"),
+                    RemoteCalls(socket: arguments[3], port: try number(arguments[4]), tenant: "a")
+                )
+                answer = try await ours.compare(with: other, rounds: try number(arguments[5]))
             case ("remote", 5):
                 let calls = RemoteCalls(socket: arguments[2], port: try number(arguments[3]), tenant: arguments[4])
                 let count = try number(arguments[5])
@@ -69,6 +75,7 @@ enum CoveyBench {
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
                         | task-rate FOLDER QUEUED agent|none | steady-writes ours|bare ADDRESS SECONDS \
+                        | compare-reads SOCKET PORT SOCKET PORT ROUNDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)
             }

@@ -45,6 +45,27 @@ struct RemoteCalls {
         }
     }
 
+    /// The median seconds of a read in each round, from this daemon (`ours`) and from another (`other`), call by call.
+    func compare(with other: RemoteCalls, rounds: Int) async throws -> [String: [Double]] {
+        try await connect { client, token in
+            try await other.connect { otherClient, otherToken in
+                var result: [String: [Double]] = [:]
+                for _ in 0..<rounds {
+                    var times: [String: [Double]] = [:]
+                    for _ in 0..<1000 {
+                        for (name, client, token) in [("ours", client, token), ("other", otherClient, otherToken)]
+                            .shuffled()
+                        {
+                            times[name, default: []].append(try await seconds { try await read(client, token) })
+                        }
+                    }
+                    for (name, all) in times { result[name, default: []].append(all.sorted()[all.count / 2]) }
+                }
+                return result
+            }
+        }
+    }
+
     /// Seconds of each of so many reads, 15 ms apart.
     func latencies(calls: Int) async throws -> [String: [Double]] {
         try await connect { client, token in
