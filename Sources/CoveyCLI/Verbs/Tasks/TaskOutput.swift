@@ -81,6 +81,7 @@ final class TaskOutput: Sendable {
                     return Standard.error(
                         "covey: the output of attempt \(attempt.number) is incomplete: \(error.message)\n")
                 }
+                // No event announces that a node is reachable again. Fencing ends the attempt if it never is.
                 try await Task.sleep(for: .seconds(1))
             }
         }

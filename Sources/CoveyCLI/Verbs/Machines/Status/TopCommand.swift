@@ -46,8 +46,8 @@ struct TopCommand: Verb {
             try global.printed.list(before, TopColumns.all(before: before)) { $0.name }
             return 0
         }
-        // Rates take two looks, so far apart as the user asked for.
         let earlier = await overview(client)
+        // A rate needs two samples, --interval apart.
         try await Task.sleep(for: pause)
         let now = TopColumns.sorted(try await client.figures(vms), before: before)
         Standard.output(await overview(client).text(since: earlier))
@@ -81,6 +81,7 @@ struct TopCommand: Verb {
                     let (now, cluster) = (try await client.figures(vms), await overview(client))
                     try await show(now, before: before, below: cluster.text(since: earlier), session)
                     (before, earlier) = (now, cluster)
+                    // Samples are --interval apart.
                     try await Task.sleep(for: pause)
                 }
             }
