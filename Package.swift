@@ -34,6 +34,7 @@ let grpcPosix = Target.Dependency.product(name: "GRPCNIOTransportHTTP2Posix", pa
 let grpcProtobuf = Target.Dependency.product(name: "GRPCProtobuf", package: "grpc-swift-protobuf")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
+let nioWebSocket = Target.Dependency.product(name: "NIOWebSocket", package: "swift-nio")
 let nioSSL = Target.Dependency.product(name: "NIOSSL", package: "swift-nio-ssl")
 let nioCertificateReloading = Target.Dependency.product(name: "NIOCertificateReloading", package: "swift-nio-extras")
 let nioHPACK = Target.Dependency.product(name: "NIOHPACK", package: "swift-nio-http2")
@@ -51,7 +52,7 @@ let jwtKit = Target.Dependency.product(name: "JWTKit", package: "jwt-kit")
 let nioTLS = Target.Dependency.product(name: "NIOTLS", package: "swift-nio")
 let coreMetrics = Target.Dependency.product(name: "CoreMetrics", package: "swift-metrics")
 let tracing = Target.Dependency.product(name: "Tracing", package: "swift-distributed-tracing")
-let hummingbird = Target.Dependency.product(name: "Hummingbird", package: "hummingbird")
+let hummingbird = Target.Dependency.product(name: "HummingbirdCore", package: "hummingbird")
 let hummingbirdTLS = Target.Dependency.product(name: "HummingbirdTLS", package: "hummingbird")
 let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 
@@ -59,9 +60,11 @@ let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestProtocol", "CoveyGuest"]
 let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
 
-func module(_ name: String, _ dependencies: [Target.Dependency], resources: [Resource] = []) -> Target {
+func module(
+    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], resources: [Resource] = []
+) -> Target {
     .target(
-        name: name, dependencies: dependencies, resources: resources,
+        name: name, dependencies: dependencies, exclude: exclude, resources: resources,
         swiftSettings: common + (guestModules.contains(name) ? optimised : []))
 }
 
@@ -80,6 +83,7 @@ let base: [Target] = [
         cSettings: [.define("_GNU_SOURCE"), .enableWarning("all"), .treatAllWarnings(as: .error)]
     ),
     .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive"), .linkedLibrary("z")]),
+    .target(name: "CResources", exclude: ["console"]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
     module("CoveyValues", []),
     module("CoveyModel", ["CoveyValues"]),
@@ -149,7 +153,7 @@ let behaviour: [Target] = [
 
 let surfaces: [Target] = [
     module(
-        "CoveyAPI", ["CoveyModel", grpcCore, grpcProtobuf, protobuf],
+        "CoveyAPI", ["CoveyModel", grpcCore, grpcProtobuf, protobuf], exclude: ["Generated/documented.binpb"],
         resources: [.embedInCode("Generated/covey.binpb")]),
     module("CoveyConfiguration", ["CoveyModel", "CoveySystem", configuration, yams]),
     // What a stack's file says and what becomes of it; no I/O.
@@ -167,7 +171,8 @@ let surfaces: [Target] = [
             "CoveyAPI", "CoveyStore", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore,
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
-            "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", hummingbird, hummingbirdTLS,
+            "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", hummingbird, hummingbirdTLS, nioHTTP1, nioWebSocket,
+            "CoveyArchive", "CResources",
         ]),
 ]
 

@@ -2,11 +2,11 @@
 
 build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils)
 run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libsqlite3-0 nftables
-    debian-archive-keyring ca-certificates etcd-server)
+    debian-archive-keyring ca-certificates etcd-server libjs-xterm)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl rsync attr libcap2-bin curl
     etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
-    python3-protobuf)
+    python3-protobuf chromium)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }
@@ -119,6 +119,16 @@ need_monitoring_tools() {
         for file in *.deb; do dpkg-deb -x "$file" . && rm "$file"; done) ||
         fail "Prometheus could not be downloaded" "apt-get update"
     echo $decoder >$directory/versions
+}
+
+# Installs what tests the HTTP API and the web console into .build/web.
+need_web_tools() {
+    local tools=(playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 websockets==17.4)
+    [ "$(cat .build/web/versions 2>/dev/null)" = "${tools[*]}" ] && return
+    say "install ${tools[*]}"
+    python3 -m venv .build/web && .build/web/bin/pip install -q --disable-pip-version-check "${tools[@]}" ||
+        fail "the web test tools could not be installed" "check that pip can reach its package index"
+    echo "${tools[*]}" >.build/web/versions
 }
 
 # Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.

@@ -106,6 +106,7 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         LoginCommand.self, ContextCommand.self, AuthCommand.self, TenantCommand.self,
                         APITokenCommand.self, RoleCommand.self, QuotaCommand.self, AuditCommand.self,
+                        UICommand.self,
                     ]),
                 CommandGroup(
                     name: "System",

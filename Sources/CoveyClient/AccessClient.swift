@@ -35,6 +35,19 @@ package struct AccessClient: Sendable {
         return try await client.repeatable { try await auth.canI(request, options: client.options).allowed }
     }
 
+    /// A URL that logs a browser in to the web console. Without a role, a remote caller's own token is used.
+    package func loginURL(role: String?) async throws -> (url: String, expiresAt: Timestamp, notices: [String]) {
+        var request = Covey_V1_CreateLoginURLRequest.with { ($0.tenant, $0.role) = (client.namedTenant, role ?? "") }
+        if case .remote(let api) = client.endpoint {
+            request.host = try api.servers.first.map { try RemoteAPI.split($0).host } ?? ""
+            if role == nil { request.token = api.token ?? "" }
+        }
+        let answer = try await client.once { [request] in
+            try await auth.createLoginURL(request, options: client.options)
+        }
+        return (answer.url, try Timestamp(answer.expiresAt), answer.notices)
+    }
+
     /// The API's CA, after replacing it if `rotates`.
     package func authority(rotates: Bool = false) async throws -> (certificate: String, hash: String) {
         let answer =

@@ -82,7 +82,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .guestCA: "PEM file of additional CAs that VMs trust"
         case .guestKernelArguments: "space-separated additions to the kernel command line of every VM"
         case .guestProxy: "HTTP proxy for processes in VMs, as http://HOST:PORT"
-        case .httpListen: "ADDRESS:PORT for health checks and metrics, over TLS unless the address is loopback"
+        case .httpListen: "ADDRESS:PORT of the HTTP API, web console and metrics; TLS unless it is loopback"
         case .imageMirror: "mirror for building Debian images (default: apt's mirror)"
         case .logFormat: "log format: text, or json for one object per line"
         case .logLevel: "log level: trace, debug, info, notice, warning, error or critical"

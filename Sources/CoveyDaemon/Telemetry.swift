@@ -35,11 +35,9 @@ struct Telemetry: Sendable {
         if let tracer {
             loops.append { try await tracer.run { logger.warning("cannot send traces", metadata: ["error": "\($0)"]) } }
         }
-        if let http {
-            loops.append {
-                try await server.serveHTTP(at: http) {
-                    PrometheusRegistry.installed.collect() + state.metrics(own: member?.votingEndpoint)
-                }
+        loops.append {
+            try await server.serveHTTP {
+                PrometheusRegistry.installed.collect() + state.metrics(own: member?.votingEndpoint)
             }
         }
         return loops

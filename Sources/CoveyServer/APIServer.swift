@@ -6,7 +6,6 @@ internal import CoveySystem
 package import CoveyTelemetry
 package import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
-internal import Hummingbird
 package import Logging
 internal import NIOPosix
 internal import Synchronization
@@ -139,7 +138,7 @@ package final class APIServer: Sendable {
             for address in addresses {
                 let transport = HTTP2ServerTransport.Posix(
                     address: .init(address), transportSecurity: .plaintext, config: config)
-                let server = makeServer(transport, callers: .tls(authenticator), extra: extra)
+                let server = makeServer(transport, callers: .remote(authenticator), extra: extra)
                 group.addTask { try await Self.serve(server, at: address) }
                 group.addTask {
                     if let port = try? await transport.listeningAddress.ipv4?.port { onListening(UInt16(port)) }
@@ -158,16 +157,27 @@ package final class APIServer: Sendable {
         }
     }
 
-    /// Serves health checks and metrics at `http.listen` until it is cancelled.
+    /// Serves the HTTP API and the web console until it is cancelled; at `http.listen` also health checks and metrics.
     ///
     /// - Parameter recorded: The metrics that are not read from the store or the node.
-    package func serveHTTP(
-        at address: NodeAddress, recorded: @escaping @Sendable () -> [MetricFamily]
-    ) async throws {
-        let router = Router(context: HTTPCall.self)
-        let gate = HTTPGate(authenticator: authenticator, limiter: limiter, audit: audit)
-        MonitoringRoutes(context: context, gate: gate, shutdown: shutdown, recorded: recorded).add(to: router)
-        try await HTTPListener(address: address, certificate: makeCertificate()).serve(router)
+    package func serveHTTP(recorded: @escaping @Sendable () -> [MetricFamily] = { [] }) async throws {
+        try await serveHTTP(limits: HTTPLimits(), recorded: recorded)
+    }
+
+    func serveHTTP(limits: HTTPLimits, recorded: @escaping @Sendable () -> [MetricFamily]) async throws {
+        let monitoring = MonitoringRoutes(
+            context: context, authenticator: authenticator, limiter: limiter, audit: audit, shutdown: shutdown,
+            recorded: recorded)
+        try await context.http.run { address, onListening in
+            let transport = HTTPTransport()
+            let server = makeServer(transport, callers: .remote(authenticator))
+            let site = try HTTPSite(
+                context, transport: transport, monitoring: context.settings.remote.http == nil ? nil : monitoring)
+            async let _ = server.serve()
+            await transport.waitUntilStarted()
+            try await HTTPListener(certificate: makeCertificate(), limits: limits, respond: site.respond)
+                .serve(at: address, onListening: onListening)
+        }
     }
 
     private func makeCertificate() -> APICertificate {

@@ -31,6 +31,9 @@ package struct ServiceContext: Sendable {
     let elapsed: @Sendable () -> Duration
     /// The snapshots that are being copied to this node.
     let replications = Turns<SnapshotID>()
+    /// Where HTTP is served.
+    let http: HTTPAddress
+    let loginCodes = LoginCodes()
 
     /// Puts the parts together.
     package init(
@@ -47,6 +50,7 @@ package struct ServiceContext: Sendable {
         let start = ContinuousClock.now
         elapsed = { .now - start }
         access = AccessCache(repositories.access, elapsed: elapsed)
+        http = HTTPAddress(configured: settings.remote.http, file: settings.socket + ".http", now: repositories.now)
     }
 
     /// What a machine may be.
@@ -92,33 +96,6 @@ package struct ServiceContext: Sendable {
                 .failure, "the change to \(changed.name) is stored, but not in effect yet",
                 remedy: "the node keeps trying; see covey doctor", cause: error)
         }
-    }
-}
-
-/// One page of things in the order of their keys.
-struct Page<Item: Sendable>: Sendable {
-    private static var largest: Int { 500 }
-
-    let items: [Item]
-    /// Where the next page begins; empty after the last.
-    let next: String
-
-    /// - Parameters:
-    ///   - token: The key behind which the page begins; empty for the first.
-    ///   - size: At most so many; 0 for as many as fit.
-    init(_ all: [Item], size: Int32, token: String, key: (Item) -> String) throws(CoveyError) {
-        let count = try Page.size(size)
-        let rest = all.map { (key: key($0), item: $0) }.filter { token.isEmpty || $0.key > token }.sorted {
-            $0.key < $1.key
-        }
-        items = rest.prefix(count).map(\.item)
-        next = rest.count > count ? rest[count - 1].key : ""
-    }
-
-    /// How many items a request's `page_size` means.
-    static func size(_ asked: Int32) throws(CoveyError) -> Int {
-        guard asked >= 0 else { throw CoveyError(.invalid, "page_size is negative") }
-        return asked == 0 ? largest : min(Int(asked), largest)
     }
 }
 

@@ -64,6 +64,32 @@ package enum Covey_V1_Auth: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ListPermissions" metadata.
+        package enum ListPermissions: Sendable {
+            /// Request type for "ListPermissions".
+            package typealias Input = Covey_V1_ListPermissionsRequest
+            /// Response type for "ListPermissions".
+            package typealias Output = Covey_V1_ListPermissionsResponse
+            /// Descriptor for "ListPermissions".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Auth"),
+                method: "ListPermissions",
+                type: .unary
+            )
+        }
+        /// Namespace for "CreateLoginURL" metadata.
+        package enum CreateLoginURL: Sendable {
+            /// Request type for "CreateLoginURL".
+            package typealias Input = Covey_V1_CreateLoginURLRequest
+            /// Response type for "CreateLoginURL".
+            package typealias Output = Covey_V1_CreateLoginURLResponse
+            /// Descriptor for "CreateLoginURL".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Auth"),
+                method: "CreateLoginURL",
+                type: .unary
+            )
+        }
         /// Namespace for "GetCA" metadata.
         package enum GetCA: Sendable {
             /// Request type for "GetCA".
@@ -95,6 +121,8 @@ package enum Covey_V1_Auth: Sendable {
             WhoAmI.descriptor,
             Login.descriptor,
             CanI.descriptor,
+            ListPermissions.descriptor,
+            CreateLoginURL.descriptor,
             GetCA.descriptor,
             RotateCA.descriptor
         ]
@@ -176,6 +204,42 @@ extension Covey_V1_Auth {
             request: GRPCCore.StreamingServerRequest<Covey_V1_CanIRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CanIResponse>
+
+        /// Handle the "ListPermissions" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the caller's permissions.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ListPermissionsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ListPermissionsResponse` messages.
+        func listPermissions(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ListPermissionsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListPermissionsResponse>
+
+        /// Handle the "CreateLoginURL" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_CreateLoginURLRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_CreateLoginURLResponse` messages.
+        func createLoginURL(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_CreateLoginURLRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CreateLoginURLResponse>
 
         /// Handle the "GetCA" method.
         ///
@@ -276,6 +340,42 @@ extension Covey_V1_Auth {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_CanIResponse>
 
+        /// Handle the "ListPermissions" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the caller's permissions.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListPermissionsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ListPermissionsResponse` message.
+        func listPermissions(
+            request: GRPCCore.ServerRequest<Covey_V1_ListPermissionsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListPermissionsResponse>
+
+        /// Handle the "CreateLoginURL" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateLoginURLRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_CreateLoginURLResponse` message.
+        func createLoginURL(
+            request: GRPCCore.ServerRequest<Covey_V1_CreateLoginURLRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_CreateLoginURLResponse>
+
         /// Handle the "GetCA" method.
         ///
         /// > Source IDL Documentation:
@@ -373,6 +473,42 @@ extension Covey_V1_Auth {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_CanIResponse
 
+        /// Handle the "ListPermissions" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the caller's permissions.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ListPermissionsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ListPermissionsResponse` to respond with.
+        func listPermissions(
+            request: Covey_V1_ListPermissionsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ListPermissionsResponse
+
+        /// Handle the "CreateLoginURL" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_CreateLoginURLRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_CreateLoginURLResponse` to respond with.
+        func createLoginURL(
+            request: Covey_V1_CreateLoginURLRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_CreateLoginURLResponse
+
         /// Handle the "GetCA" method.
         ///
         /// > Source IDL Documentation:
@@ -449,6 +585,28 @@ extension Covey_V1_Auth.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Auth.Method.ListPermissions.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListPermissionsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListPermissionsResponse>(),
+            handler: { request, context in
+                try await self.listPermissions(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Auth.Method.CreateLoginURL.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateLoginURLRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateLoginURLResponse>(),
+            handler: { request, context in
+                try await self.createLoginURL(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Auth.Method.GetCA.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_GetAPIAuthorityRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_APIAuthority>(),
@@ -503,6 +661,28 @@ extension Covey_V1_Auth.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CanIResponse> {
         let response = try await self.canI(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func listPermissions(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ListPermissionsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListPermissionsResponse> {
+        let response = try await self.listPermissions(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func createLoginURL(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_CreateLoginURLRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CreateLoginURLResponse> {
+        let response = try await self.createLoginURL(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -567,6 +747,32 @@ extension Covey_V1_Auth.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_CanIResponse> {
         return GRPCCore.ServerResponse<Covey_V1_CanIResponse>(
             message: try await self.canI(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func listPermissions(
+        request: GRPCCore.ServerRequest<Covey_V1_ListPermissionsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListPermissionsResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_ListPermissionsResponse>(
+            message: try await self.listPermissions(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func createLoginURL(
+        request: GRPCCore.ServerRequest<Covey_V1_CreateLoginURLRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_CreateLoginURLResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_CreateLoginURLResponse>(
+            message: try await self.createLoginURL(
                 request: request.message,
                 context: context
             ),
@@ -677,6 +883,52 @@ extension Covey_V1_Auth {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CanIResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CanIResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ListPermissions" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the caller's permissions.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListPermissionsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListPermissionsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ListPermissionsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listPermissions<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListPermissionsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListPermissionsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListPermissionsResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListPermissionsResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "CreateLoginURL" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateLoginURLRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CreateLoginURLRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CreateLoginURLResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func createLoginURL<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CreateLoginURLRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CreateLoginURLRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CreateLoginURLResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateLoginURLResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "GetCA" method.
@@ -844,6 +1096,74 @@ extension Covey_V1_Auth {
             )
         }
 
+        /// Call the "ListPermissions" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the caller's permissions.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListPermissionsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListPermissionsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ListPermissionsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func listPermissions<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListPermissionsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListPermissionsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListPermissionsResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListPermissionsResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Auth.Method.ListPermissions.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "CreateLoginURL" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_CreateLoginURLRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_CreateLoginURLRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CreateLoginURLResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func createLoginURL<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_CreateLoginURLRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_CreateLoginURLRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CreateLoginURLResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateLoginURLResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Auth.Method.CreateLoginURL.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "GetCA" method.
         ///
         /// > Source IDL Documentation:
@@ -1004,6 +1324,64 @@ extension Covey_V1_Auth.ClientProtocol {
         )
     }
 
+    /// Call the "ListPermissions" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the caller's permissions.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ListPermissionsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listPermissions<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ListPermissionsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListPermissionsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listPermissions(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListPermissionsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListPermissionsResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CreateLoginURL" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_CreateLoginURLRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func createLoginURL<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_CreateLoginURLRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateLoginURLResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.createLoginURL(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateLoginURLRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateLoginURLResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "GetCA" method.
     ///
     /// > Source IDL Documentation:
@@ -1159,6 +1537,72 @@ extension Covey_V1_Auth.ClientProtocol {
             metadata: metadata
         )
         return try await self.canI(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListPermissions" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the caller's permissions.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listPermissions<Result>(
+        _ message: Covey_V1_ListPermissionsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListPermissionsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ListPermissionsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listPermissions(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "CreateLoginURL" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a URL that logs a browser in to this node's web console. It works once, within five minutes.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func createLoginURL<Result>(
+        _ message: Covey_V1_CreateLoginURLRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateLoginURLResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_CreateLoginURLRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.createLoginURL(
             request: request,
             options: options,
             onResponse: handleResponse

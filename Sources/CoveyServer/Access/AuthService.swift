@@ -26,6 +26,53 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol {
         return .with { $0.allowed = permissions.allSatisfy { Caller.acting.may($0, in: tenant) } }
     }
 
+    func listPermissions(request: Covey_V1_ListPermissionsRequest, context call: ServerContext) throws
+        -> Covey_V1_ListPermissionsResponse
+    {
+        let (tenant, all) = (try Tenant(named: request.tenant), Set(MethodRule.clusterAdmin.permissions).sorted())
+        func held(in tenant: Tenant?) -> [String] { all.filter { Caller.acting.may($0, in: tenant) }.map { "\($0)" } }
+        return .with { ($0.items, $0.cluster) = (held(in: tenant), held(in: nil)) }
+    }
+
+    func createLoginURL(request: Covey_V1_CreateLoginURLRequest, context call: ServerContext) async throws
+        -> Covey_V1_CreateLoginURLResponse
+    {
+        guard request.token.utf8.count <= 4096, request.token.isEmpty || request.role.isEmpty else {
+            throw CoveyError(.invalid, "give either a role, or a token of at most 4096 bytes")
+        }
+        guard request.host.utf8.allSatisfy({ $0 > 32 && $0 < 127 && !"/#?@".utf8.contains($0) }) else {
+            throw CoveyError(.invalid, "the host is not a DNS name or an IP address")
+        }
+        guard context.http.isOpen || Caller.acting.rights == nil else {
+            throw CoveyError(
+                .unsupported, "this node does not serve the web console",
+                remedy: "set http.listen in its configuration, such as 0.0.0.0:7480, or run covey ui on the host")
+        }
+        let address = try await context.http.open()
+        var created = Covey_V1_CreateTokenResponse()
+        if request.token.isEmpty {
+            let token = Covey_V1_CreateTokenRequest.with {
+                ($0.tenant, $0.name) = (
+                    request.tenant, "console-\(String(UInt32.random(in: .min ... .max), radix: 36))"
+                )
+                $0.role = !request.role.isEmpty ? request.role : request.tenant.isEmpty ? Role.clusterAdmin : "admin"
+                $0.ttl = .init(milliseconds: SessionCookie.lifetime.wholeMilliseconds)
+            }
+            created = try await TokenService(context: context).create(request: token, context: call)
+        }
+        let session = SessionCookie(
+            token: created.hasToken ? created.secret : request.token, ownsToken: created.hasToken)
+        let code = context.loginCodes.issue(session, for: "\(Caller.acting)", at: context.elapsed())
+        let host = !address.isWildcard ? "\(address.ip)" : request.host.isEmpty ? "localhost" : request.host
+        let authority = "\(host.contains(":") ? "[\(host)]" : host):\(address.port)"
+        return .with {
+            $0.url = "\(address.isLoopback ? "http" : "https")://\(authority)/login#\(code)"
+            ($0.expiresAt, $0.notices) = (
+                .init(context.repositories.now().advanced(by: LoginCodes.lifetime)), created.notices
+            )
+        }
+    }
+
     func getCA(request: Covey_V1_GetAPIAuthorityRequest, context call: ServerContext) async throws
         -> Covey_V1_APIAuthority
     {

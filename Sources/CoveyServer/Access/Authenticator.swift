@@ -31,7 +31,7 @@ enum Credential: Sendable {
     }
 }
 
-/// Finds out who is at the other end of a TLS connection.
+/// Finds out who is at the other end of a TCP connection.
 package final class Authenticator: Sendable {
     /// How long a verified JWT is not verified again.
     private static let jwtMemory = Duration.seconds(60)

@@ -133,6 +133,8 @@ package enum MethodRules {
         "covey.v1.Auth/WhoAmI": MethodRule(.authenticated),
         "covey.v1.Auth/Login": MethodRule(.authenticated).audited,
         "covey.v1.Auth/CanI": MethodRule(.authenticated),
+        "covey.v1.Auth/ListPermissions": MethodRule(.authenticated),
+        "covey.v1.Auth/CreateLoginURL": MethodRule(.authenticated).audited,
         "covey.v1.Auth/GetCA": MethodRule(.authenticated),
         "covey.v1.Auth/RotateCA": .clusterAdmin,
         "covey.v1.Tokens/Create": .tenant((.token, .create)),

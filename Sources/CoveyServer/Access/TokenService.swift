@@ -31,7 +31,7 @@ struct TokenService: Covey_V1_Tokens.SimpleServiceProtocol {
         let parent = "\(caller)".hasPrefix("token:") ? caller.rights?.expiresAt : nil
         let expiry = [parent, certificate?.expiresAt].compactMap(\.self).reduce(now.advanced(by: ttl), min)
         if expiry == parent { notices.append("it expires with the token that created it, at \(expiry)") }
-        if context.settings.remote.listen == nil, context.peers == nil {
+        if context.settings.remote.listen == nil, context.peers == nil, !context.http.isOpen {
             notices.append("this host does not serve remote callers; set api.listen, such as 0.0.0.0:7443")
         }
         let text = APITokenText(caHash: try PeerCertificate(pem: try await access.authority().certificate).hash)

@@ -107,7 +107,7 @@ package struct CallChain: ServerInterceptor {
             }
             return StreamingServerResponse(accepted: .success(contents))
         } catch let throttled as Throttled {
-            if case .tls = callers { try await Task.sleep(for: Self.throttlingPause) }
+            if case .remote = callers { try await Task.sleep(for: Self.throttlingPause) }
             throw throttled.delay.map { RPCError(throttled.error, retryAfter: $0) } ?? failed(method, throttled.error)
         } catch {
             await audited?.end(error)
@@ -120,8 +120,8 @@ package struct CallChain: ServerInterceptor {
     }
 
     private func source(of context: ServerContext) -> String {
-        guard case .tls = callers else { return "socket" }
-        // It begins with `ipv4:` or `ipv6:`.
+        guard case .remote = callers else { return "socket" }
+        // It begins with `ipv4:`, `ipv6:` or `http:`.
         return String(context.remotePeer.drop { $0 != ":" }.dropFirst())
     }
 
@@ -137,7 +137,7 @@ package struct CallChain: ServerInterceptor {
                 throw CoveyError(.unauthenticated, "cannot identify the calling user")
             }
             return (Caller(uid: uid), nil)
-        case .tls(let authenticator):
+        case .remote(let authenticator):
             let certificate = TLSListener.certificate(of: context)
             if let node = certificate?.node { return (try await authenticator.caller(node: node, metadata), nil) }
             let address = String(source(of: context).reversed().drop { $0 != ":" }.dropFirst().reversed())
@@ -149,7 +149,7 @@ package struct CallChain: ServerInterceptor {
 
     private func rights(of metadata: GRPCCore.Metadata) -> HostRights? {
         switch callers {
-        case .fixed, .tls: nil
+        case .fixed, .remote: nil
         case .peerCredentials:
             metadata[stringValues: CallChain.rightsKey].first { _ in true }.flatMap { HostRights($0) }
         }

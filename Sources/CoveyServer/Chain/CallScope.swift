@@ -111,6 +111,7 @@ extension Covey_V1_MachineHistoryRequest: TenantMessage {}
 extension Covey_V1_GetTenantRequest: TenantMessage {}
 extension Covey_V1_ShareRequest: TenantMessage {}
 extension Covey_V1_CreateTokenRequest: TenantMessage {}
+extension Covey_V1_CreateLoginURLRequest: TenantMessage {}
 extension Covey_V1_ListTokensRequest: TenantMessage {}
 extension Covey_V1_DeleteTokenRequest: TenantMessage {}
 extension Covey_V1_CreateRoleRequest: TenantMessage {}

@@ -59,7 +59,8 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
         request: Covey_V1_ListImagesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListImagesResponse {
         let images = try await context.repositories.images.visible(to: try Tenant(named: request.tenant))
-        let page = try Page(images, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let found = images.filter { $0.metadata.has(request.labels) }
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListImagesResponse()
         response.items = page.items.map { Covey_V1_Image($0) }
         response.nextPageToken = page.next

@@ -127,6 +127,9 @@ struct MachineResolution: Sendable {
         }
     }
 
+    /// Whether an image that is not present is looked for in a registry.
+    static func isInRegistry(_ name: String) -> Bool { !isDebian(name) && (try? ImageReference(name)) != nil }
+
     private static func isDebian(_ name: String) -> Bool { name == "debian" || name.hasPrefix("debian:") }
 
     private static func missing(_ name: String) -> CoveyError {

@@ -48,9 +48,9 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
     package func list(
         request: Covey_V1_ListVirtualMachinesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListVirtualMachinesResponse {
-        let listing = try await context.repositories.machines.list(
-            try Tenant(named: request.tenant), labels: request.labels)
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let page = try await context.repositories.machines.page(
+            try Tenant(named: request.tenant), labels: request.labels, after: request.pageToken,
+            limit: try Page<VirtualMachine>.size(request.pageSize))
         var response = Covey_V1_ListVirtualMachinesResponse()
         response.items = try await context.shown(page.items).map { Covey_V1_VirtualMachine($0) }
         response.nextPageToken = page.next

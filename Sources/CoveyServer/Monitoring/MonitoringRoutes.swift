@@ -3,38 +3,57 @@ internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyTelemetry
+internal import GRPCCore
 internal import HTTPTypes
-internal import Hummingbird
-internal import HummingbirdCore
+internal import NIOCore
 
 /// `/healthz`, `/readyz`, `/metrics` and `/discovery`.
 struct MonitoringRoutes: Sendable {
-    private static let permission = Permission(.metrics, .read)
+    static let paths: Set = ["healthz", "readyz", "metrics", "discovery"]
 
     let context: ServiceContext
-    let gate: HTTPGate
+    let authenticator: Authenticator
+    let limiter: CallLimiter
+    let audit: AuditLog?
     let shutdown: ShutdownSignal
     /// The metrics that the daemon keeps itself.
     let recorded: @Sendable () -> [MetricFamily]
 
-    func add(to router: Router<HTTPCall>) {
-        router.get("healthz") { _, _ in "ok\n" }
-        router.get("readyz") { _, _ in
+    func respond(to path: String, _ exchange: HTTPExchange) async throws {
+        switch path {
+        case "healthz": try await exchange.send(text: "ok\n")
+        case "readyz":
             // The cache bounds what callers without a credential cost the store.
             let isReady = !shutdown.isRaised ? (try? await context.access.state()) != nil : false
-            return isReady ? Response(text: "ok\n") : Response(.serviceUnavailable, text: "not ready\n")
+            try await exchange.send(isReady ? .ok : .serviceUnavailable, text: isReady ? "ok\n" : "not ready\n")
+        case "metrics":
+            let text = try await admitted(exchange, to: path) { try await metrics().map(\.text).joined() }
+            try await exchange.send(text: text, type: "text/plain; version=0.0.4; charset=utf-8")
+        case _:
+            let groups = try await admitted(exchange, to: path) { try await targets(askedAs: exchange.head.authority) }
+            try await exchange.send(text: try ModelPrinter.object(groups, .json), type: "application/json")
         }
-        router.get("metrics") { request, call in
-            await gate.respond(to: request, call, needing: Self.permission) {
-                Response(
-                    text: try await metrics().map(\.text).joined(), type: "text/plain; version=0.0.4; charset=utf-8")
-            }
-        }
-        router.get("discovery") { request, call in
-            await gate.respond(to: request, call, needing: Self.permission) {
-                let groups = try await targets(askedAs: request.head.authority)
-                return Response(text: try ModelPrinter.object(groups, .json), type: "application/json")
-            }
+    }
+
+    /// Applies the credentials, limits and audit log of the API.
+    private func admitted<T>(_ exchange: HTTPExchange, to path: String, _ body: () async throws -> T) async throws -> T
+    {
+        let peer = exchange.channel.remoteAddress
+        let (address, method) = (
+            peer?.ipAddress ?? "unknown", MethodDescriptor(fullyQualifiedService: "HTTP", method: path)
+        )
+        let audited = audit.map { AuditedCall($0, method: method, source: "\(address):\(peer?.port ?? 0)") }
+        do {
+            let (caller, _) = try await authenticator.logIn(
+                exchange.headers[.authorization], nil, from: address, limiter)
+            audited?.identify(caller)
+            let ticket = try await limiter.admit(caller, .reads, streamsInput: false)
+            defer { ticket?.close() }
+            try caller.require(Permission(.metrics, .read), in: nil)
+            return try await body()
+        } catch {
+            if !(error is Throttled) { await audited?.end(error) }
+            throw error
         }
     }
 

@@ -41,7 +41,8 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
         request: Covey_V1_ListNetworksRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListNetworksResponse {
         let listing = try await context.repositories.networks.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let found = listing.items.filter { $0.metadata.has(request.labels) }
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListNetworksResponse()
         response.items = page.items.map { Covey_V1_Network($0) }
         response.nextPageToken = page.next

@@ -34,7 +34,8 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
         request: Covey_V1_ListPoolsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListPoolsResponse {
         let listing = try await context.repositories.pools.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let found = listing.items.filter { $0.metadata.has(request.labels) }
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListPoolsResponse()
         response.items = page.items.map { Covey_V1_Pool($0) }
         response.nextPageToken = page.next

@@ -33,7 +33,8 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         request: Covey_V1_ListSnapshotsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListSnapshotsResponse {
         let listing = try await context.repositories.snapshots.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let found = listing.items.filter { $0.metadata.has(request.labels) }
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListSnapshotsResponse()
         response.items = page.items.map { Covey_V1_Snapshot($0) }
         response.nextPageToken = page.next

@@ -41,7 +41,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
     package func listNodes(
         request: Covey_V1_ListNodesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListNodesResponse {
-        let nodes = try await context.listNodes()
+        let nodes = try await context.listNodes().filter { $0.metadata.has(request.labels) }
         let page = try Page(nodes, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListNodesResponse()
         response.items = page.items.map { Covey_V1_Node($0) }

@@ -31,7 +31,8 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
         let page = try await tasks.page(
             try Tenant(named: request.tenant), parent: parent, token: request.pageToken,
             limit: try Page<BatchTask>.size(request.pageSize))
-        return .with { ($0.items, $0.nextPageToken) = (page.tasks.map { Covey_V1_Task($0) }, page.next) }
+        let found = page.tasks.filter { $0.metadata.has(request.labels) }
+        return .with { ($0.items, $0.nextPageToken) = (found.map { Covey_V1_Task($0) }, page.next) }
     }
 
     package func watch(

@@ -40,7 +40,8 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         request: Covey_V1_ListVolumesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListVolumesResponse {
         let listing = try await context.repositories.volumes.list(try Tenant(named: request.tenant))
-        let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        let found = listing.items.filter { $0.metadata.has(request.labels) }
+        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
         var response = Covey_V1_ListVolumesResponse()
         response.items = page.items.map { Covey_V1_Volume($0) }
         response.nextPageToken = page.next

@@ -157,6 +157,13 @@ package struct Machines: Sendable {
         try await table.list(tenant, labels: labels)
     }
 
+    /// Up to `limit` VMs that have all the labels, in the order of their names. `next` is empty on the last page.
+    package func page(_ tenant: Tenant, labels: [String: String], after name: String, limit: Int) async throws
+        -> (items: [VirtualMachine], next: String)
+    {
+        try await table.page(tenant, labels: labels, after: name, limit: limit)
+    }
+
     /// The machines bound to a node.
     package func list(node: NodeID) async throws -> Listing<VirtualMachine> {
         let (bindings, revision) = try await core.store.list(KeySpace.bindings(node))

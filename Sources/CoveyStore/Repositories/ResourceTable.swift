@@ -158,6 +158,31 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
         return listing
     }
 
+    /// One page by the index of names, which reads only what it needs. The names must be DNS labels.
+    func page(_ tenant: Tenant, labels: [String: String], after name: String, limit: Int) async throws
+        -> (items: [Resource], next: String)
+    {
+        let prefix = KeySpace.names(Resource.kind, "\(tenant)")
+        // The first key after the name's own.
+        var (items, from): ([Resource], StoreKey?) = ([], name.isEmpty ? prefix : "\(prefix)\(KeySpace.escaped(name))!")
+        var last = ""
+        while let start = from, items.count < limit {
+            let wanted = labels.isEmpty ? limit - items.count : max(limit, 128)
+            let page = try await core.store.range(prefix, from: start, limit: wanted, at: nil)
+            let names = page.entries.compactMap { entry in
+                Identifier<Resource>(entry.text).map { (id: $0, name: String(KeySpace.last(entry.key))) }
+            }
+            let found = try await load(all: names.map { ("\(tenant)", $0.id) }).found.filter { loaded in
+                labels.allSatisfy { loaded.record.labels[$0] == $1 }
+            }
+            let taken = found.prefix(limit - items.count)
+            items += taken.map(\.resource)
+            last = names.first { $0.id == taken.last?.resource.metadata.id }?.name ?? last
+            from = taken.count < found.count ? start : page.next
+        }
+        return (items, from == nil ? "" : last)
+    }
+
     /// The resources of a tenant, or of all (nil), and their changes.
     func watch(_ tenant: Tenant?) -> ChangeStream<Resource> {
         let follower = Follower<Resource>(

@@ -1,0 +1,59 @@
+// The list of VMs.
+
+import { h } from "../lib/dom.js";
+import { bytes } from "../lib/format.js";
+import { allVMs, nodeName, pollNodes, vms } from "../lib/stores.js";
+import { columns, listPage } from "../ui/page.js";
+import { badge, chips, resourceLink } from "../ui/widgets.js";
+import { vmActions } from "./vm-actions.js";
+import { createVM } from "./vm-create.js";
+import { vmProblem, vmState } from "./vm-state.js";
+
+/**
+ * @param {import("../lib/live.js").Source} [nodes] Adds a column for the node, if there are several.
+ * @returns {(import("../ui/table.js").Column | false)[]}
+ */
+export function vmColumns(nodes) {
+  const nodeOf = (vm) => nodeName(nodes, vm.status.node) ?? "";
+  return [
+    { ...columns.name, cell: (vm) => h("strong", resourceLink("vm", vm.metadata.name)) },
+    { title: "State", cell: (vm) => h("span", { title: vmProblem(vm) }, badge(vmState(vm))), sort: vmState },
+    { title: "Image", class: "cut", cell: (vm) => vm.spec.image, sort: (vm) => vm.spec.image },
+    nodes?.value?.length > 1 &&
+      { title: "Node", class: "wide", cell: (vm) => resourceLink("node", nodeOf(vm)), sort: nodeOf },
+    { title: "vCPUs", class: "wide", cell: (vm) => vm.spec.cpus, sort: (vm) => vm.spec.cpus },
+    { title: "Memory", class: "wide", cell: (vm) => bytes(vm.spec.memory), sort: (vm) => vm.spec.memory },
+    { title: "Address", class: "wide", cell: (vm) => vm.status.addresses[0] },
+    { title: "Labels", class: "wide text", cell: (vm) => chips(vm.metadata.labels) },
+    columns.created,
+  ];
+}
+
+/** @type {import("../lib/router.js").View} */
+export const vmsView = {
+  path: "/vms",
+  title: "VMs",
+  needs: ["vm:read"],
+  render(signal) {
+    const nodes = pollNodes(signal);
+    return listPage(signal, {
+      title: "VMs",
+      summary: "Filter by name, image, node, address or label.",
+      noun: ["VM"],
+      sources: [vms, nodes],
+      items: allVMs,
+      columns: () => vmColumns(nodes),
+      text: (vm) => [vmState(vm), vm.spec.image, nodeName(nodes, vm.status.node), ...vm.status.addresses],
+      facet: {
+        name: "state",
+        all: "All states",
+        options: ["running", "pending", "paused", "suspended", "stopped", "failed", "unknown"],
+        of: vmState,
+      },
+      create: [createVM],
+      actions: vmActions,
+      note: () => !vms.isComplete && "Loading more VMs…",
+      empty: ["No VMs yet", "A VM boots from an image and has a kernel of its own.", "covey run -d --name web debian"],
+    });
+  },
+};

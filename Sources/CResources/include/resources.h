@@ -1,0 +1,16 @@
+// Files that are compiled into the program.
+#pragma once
+
+#include <stddef.h>
+
+typedef struct {
+    const char *name;
+    const char *text;
+} covey_text_file;
+
+// The web console's files. The last entry has no name.
+extern const covey_text_file *const covey_console_files;
+
+// The descriptor set of covey.v1 with its comments.
+extern const unsigned char *const covey_documented_api;
+extern const size_t covey_documented_api_size;

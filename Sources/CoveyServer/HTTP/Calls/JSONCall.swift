@@ -1,0 +1,127 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import GRPCCore
+internal import HTTPTypes
+internal import SwiftProtobuf
+internal import Synchronization
+
+/// A call that is answered with one JSON object. It also takes the steps that the command line takes around an RPC.
+struct JSONCall {
+    /// The method that reads each kind of resource that an operation can change.
+    private static let readers = [
+        "VirtualMachine": Covey_V1_VirtualMachines.Method.Get.descriptor,
+        "Image": Covey_V1_Images.Method.Get.descriptor,
+        "Kernel": Covey_V1_Kernels.Method.Get.descriptor, "Volume": Covey_V1_Volumes.Method.Get.descriptor,
+        "Snapshot": Covey_V1_Snapshots.Method.Get.descriptor,
+    ]
+
+    private let request: RoutedRequest
+    private var caller: HTTPCaller { request.caller }
+
+    init(_ request: RoutedRequest) { self.request = request }
+
+    func respond() async throws {
+        let method = request.endpoint.rpc.descriptor
+        let sent = Mutex<[UInt8]>([])
+        do {
+            let response = try await caller.call(method) { [request] in
+                let message = try await request.message()
+                sent.withLock { $0 = message }
+                return message
+            }
+            try await send(response)
+        } catch let error as RPCError {
+            let (known, message) = (CoveyError(error), sent.withLock { $0 })
+            if known.code == .conflict, try await isStale(message) {
+                var problem = Problem(error)
+                problem.status = .preconditionFailed
+                throw problem
+            }
+            guard known.code == .notFound, known.resource?.kind == "image", let image = try image(of: message),
+                MachineResolution.isInRegistry(image)
+            else { throw error }
+            try await pull(image)
+            try await send(try await caller.call(method) { message })
+        }
+    }
+
+    /// Sends an RPC's response, after its operation has finished if the caller waits for that.
+    func send(_ response: [UInt8]) async throws {
+        let type = request.endpoint.response
+        var json = try type.printed(response[...])
+        if try request.waits() {
+            if let inner = type["mutation"]?.message, let mutation = json["mutation"] {
+                json["mutation"] = try await finished(mutation, inner)
+            } else {
+                json = try await finished(json, type)
+            }
+        }
+        var headers = HTTPFields()
+        if case .integer(let revision) = (json["virtualMachine"] ?? json)["metadata"]?["revision"], revision > 0 {
+            headers[.eTag] = "\"\(revision)\""
+        }
+        try await request.exchange.send(json: json, headers: headers)
+    }
+
+    /// A mutation as it stands after its operation. A resource that no longer exists is left out.
+    private func finished(_ mutation: PrintedValue, _ type: MessageType) async throws -> PrintedValue {
+        guard let id = mutation["operation"]?["metadata"]?["id"]?.text else { return mutation }
+        var mutation = mutation
+        mutation["operation"] = try PrintedValue(encoding: try await finish(operation: id))
+        for field in type.fields {
+            guard let kind = field.message, let reader = Self.readers[kind.name],
+                let id = mutation[field.name]?["metadata"]?["id"]?.text
+            else { continue }
+            // Every Get request is a tenant and a name.
+            let get = Covey_V1_GetVirtualMachineRequest.with { ($0.tenant, $0.name) = (request.tenant, id) }
+            do {
+                mutation[field.name] = try kind.printed(
+                    try await caller.call(reader) { try get.serializedBytes() }[...])
+            } catch let error as RPCError where error.code == .notFound {
+                mutation[field.name] = nil
+            }
+        }
+        return mutation
+    }
+
+    /// Waits for an operation. Errors: its own.
+    @discardableResult
+    private func finish(operation id: String) async throws -> Operation {
+        let watch = Covey_V1_WatchOperationRequest.with { ($0.tenant, $0.id) = (request.tenant, id) }
+        let last: Covey_V1_Operation = try await caller.call(Covey_V1_Operations.Method.Watch.descriptor, watch)
+        let operation = try Operation(last)
+        guard operation.status.state != .succeeded else { return operation }
+        throw operation.status.error ?? CoveyError(.cancelled, "operation \(id) is \(operation.status.state.rawValue)")
+    }
+
+    /// The image of a request that creates a VM.
+    private func image(of message: [UInt8]) throws -> String? {
+        switch request.endpoint.route.rpc {
+        case "VirtualMachines/Create": try Covey_V1_CreateVirtualMachineRequest(serializedBytes: message).image
+        case "Tasks/Submit": try Covey_V1_SubmitTaskRequest(serializedBytes: message).vm.image
+        case _: nil
+        }
+    }
+
+    private func pull(_ image: String) async throws {
+        let pull = Covey_V1_PullImageRequest.with { ($0.tenant, $0.reference) = (request.tenant, image) }
+        let started: Covey_V1_ImageMutation = try await caller.call(Covey_V1_Registries.Method.Pull.descriptor, pull)
+        guard started.hasOperation else { return }
+        do { try await finish(operation: started.operation.metadata.id) } catch let error as CoveyError
+            where error.code == .unavailable
+        {
+            throw CoveyError(
+                .notFound, "image \(image) is not present and could not be pulled", remedy: error.remedy,
+                resource: ResourceReference("image", image), cause: error)
+        }
+    }
+
+    /// Whether the request expected another revision of its VM than the current one.
+    private func isStale(_ message: [UInt8]) async throws -> Bool {
+        guard let expected = try request.expectedRevision() else { return false }
+        let name = try Covey_V1_UpdateVirtualMachineRequest(serializedBytes: message).name
+        let get = Covey_V1_GetVirtualMachineRequest.with { ($0.tenant, $0.name) = (request.tenant, name) }
+        let now: Covey_V1_VirtualMachine = try await caller.call(Covey_V1_VirtualMachines.Method.Get.descriptor, get)
+        return now.metadata.revision != expected
+    }
+}
