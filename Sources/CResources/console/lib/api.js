@@ -52,7 +52,8 @@ async function send(method, route, { query, body, signal, accept = "application/
   if (body) headers["Content-Type"] = "application/json";
   let response;
   try {
-    response = await fetch(url(route, query), { method, headers, body: JSON.stringify(body), signal, cache: "no-store" });
+    const options = { method, headers, body: JSON.stringify(body), signal, cache: "no-store" };
+    response = await fetch(url(route, query), options);
   } catch (error) {
     throw signal?.aborted ? error : unreachable();
   }

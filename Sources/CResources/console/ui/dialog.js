@@ -75,7 +75,8 @@ function fieldValue(field, input) {
 
 function open(title, content) {
   const id = `dialog-${++lastID}`;
-  const dialog = h("dialog", { "aria-labelledby": id, onclose: () => dialog.remove() }, h("h2", { id }, title), content);
+  const dialog = h("dialog", { "aria-labelledby": id, onclose: () => dialog.remove() },
+    h("h2", { id }, title), content);
   document.body.append(dialog);
   dialog.showModal();
   return dialog;

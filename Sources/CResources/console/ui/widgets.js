@@ -68,8 +68,7 @@ export function facts(entries) {
   return h("dl.facts", present.map(([name, value]) => h("div", { key: name }, h("dt", name), h("dd", value))));
 }
 
-/** @type {(fraction: number, label: string, tone?: string) => HTMLElement} */
-export function bar(fraction, label, tone = "") {
+function bar(fraction, label, tone) {
   const percent = Math.round(100 * Math.min(Math.max(fraction || 0, 0), 1));
   const attributes = { class: tone, role: "meter", "aria-label": label, "aria-valuenow": percent };
   return h("div.bar", attributes, h("div", { style: { width: `${percent}%` } }));
@@ -97,8 +96,7 @@ export function progress(operation) {
   const stage = operation?.status.stages.findLast((candidate) => candidate.state === "running");
   if (!stage) return operation?.status.obstacle;
   const format = stage.unit === "bytes" ? bytes : String;
-  if (stage.total) return h("div.progress", h("div.meter-text", h("span", stage.name),
-    h("span.muted", `${format(stage.done ?? 0)} of ${format(stage.total)}`)), bar(stage.done / stage.total, stage.name));
+  if (stage.total) return h("div.progress", meter(stage.name, stage.done ?? 0, stage.total, format, false));
   return h("div.progress.muted", stage.name, stage.done ? `: ${format(stage.done)}` : "…");
 }
 

@@ -45,7 +45,8 @@ export function isUnscheduled(vm) {
 
 /** @type {(vm: object) => object[]} The conditions that are not as they should be, except for readiness. */
 export function notableConditions(vm) {
-  return vm.status.conditions.filter(({ type, state }) => type !== "Ready" && !(type === "Healthy" && state === "true"));
+  const isHealthy = ({ type, state }) => type === "Healthy" && state === "true";
+  return vm.status.conditions.filter((candidate) => candidate.type !== "Ready" && !isHealthy(candidate));
 }
 
 /** @type {(vm: object) => string} Why it is in its phase. */

@@ -81,8 +81,8 @@ const actions = [
 ];
 
 function attachments(volume) {
-  return volume.spec.attachments.map((attachment) =>
-    h("div", resourceLink("vm", attachment.name), " at ", code(attachment.path), attachment.readOnly && " (read-only)"));
+  return volume.spec.attachments.map(({ name, path: mountPoint, readOnly }) =>
+    h("div", resourceLink("vm", name), " at ", code(mountPoint), readOnly && " (read-only)"));
 }
 
 /** @type {import("../lib/router.js").View} */
