@@ -1,11 +1,14 @@
 // The data that several views share.
 
 import { get, list, path } from "./api.js";
-import { Source, follow, poll } from "./live.js";
+import { Source, follow, poll, refresh } from "./live.js";
 import { can } from "./session.js";
 
 /** The most events that a view retains. */
 export const EVENT_LIMIT = 1000;
+
+/** Each watch takes one of the browser's six connections. */
+const MOST_OPERATION_WATCHES = 2;
 
 /** The tenant's VMs, as a map by ID. `isComplete` is false while it has only the first page. */
 export const vms = Object.assign(new Source(), { isComplete: false });
@@ -65,25 +68,37 @@ export function watchEvents(signal, query) {
 }
 
 /**
- * Creates a function that returns the unfinished operations of resources. It lists all operations only when it meets a
- * new resource.
- * @returns {(targetIDs: string[], signal: AbortSignal) => Promise<Map<string, object>>} By the resource's ID.
+ * Follows the unfinished operations of resources. Only a watch reports an operation's progress.
+ * @param {AbortSignal} signal
+ * @returns {Source & {track: (targetIDs: string[]) => Promise<void>}} The operations, as a map by the resource's ID.
  */
-export function operationTracker() {
-  const isActive = (operation) => ["pending", "running"].includes(operation.status.state);
-  const known = new Map();
-  return async (targetIDs, signal) => {
-    if (!can("operation:read")) return new Map();
-    if (targetIDs.some((id) => !known.has(id))) {
-      for (const id of targetIDs) known.set(id, undefined);
-      for (const operation of (await list("operations", {}, signal)).filter(isActive)) {
-        known.set(operation.spec.targetID, operation.metadata.id);
-      }
+export function watchOperations(signal) {
+  const source = new Source(new Map());
+  const tracked = new Set();
+  let watches = 0;
+
+  async function watch({ metadata, spec }) {
+    watches += 1;
+    await follow(signal, path`watch/operations/${metadata.id}`, {
+      onMessage: (operation) => source.set(source.value.set(spec.targetID, operation)),
+      onError: () => {}, // The resource's state is shown without its progress.
+      onEnd: refresh,
+    });
+    watches -= 1;
+    source.value.delete(spec.targetID);
+  }
+
+  async function track(targetIDs) {
+    const added = targetIDs.filter((id) => !tracked.has(id)).slice(0, MOST_OPERATION_WATCHES - watches);
+    if (added.length === 0 || !can("operation:read")) return;
+    const operations = await list("operations", {}, signal);
+    for (const id of added) {
+      tracked.add(id);
+      const operation = operations.findLast(({ spec, status }) => spec.targetID === id && !status.finishedAt);
+      if (operation) watch(operation);
     }
-    const ids = targetIDs.map((id) => known.get(id)).filter(Boolean);
-    const operations = await Promise.all(ids.map((id) => get(path`operations/${id}`, {}, signal)));
-    return new Map(operations.filter(isActive).map((operation) => [operation.spec.targetID, operation]));
-  };
+  }
+  return Object.assign(source, { track });
 }
 
 /** @type {(route: string, need: string) => Promise<string[]>} The names in a list, to suggest in a form. */

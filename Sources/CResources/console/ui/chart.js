@@ -2,6 +2,7 @@
 
 import { h, svg } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
+import { poll } from "../lib/live.js";
 
 const [WIDTH, HEIGHT] = [300, 100];
 
@@ -56,7 +57,7 @@ export function usageCharts(samples, { cpus, memory, hasTraffic }) {
   const perSecond = (value) => `${bytes(value)}/s`;
   const traffic = (title, counters) => chart(
     title, Object.entries(counters).map(([name, key]) => ({ name, points: rate(samples, key) })), perSecond, 1024);
-  // A VMM uses a little more than its guest has, which should not double the scale.
+  // A VMM's own threads can take it beyond its vCPUs.
   const cpu = rate(samples, "cpuNanoseconds", 100 / 1e9 / cpus).map(([at, value]) => [at, Math.min(value, 100)]);
   const resident = samples.map((sample) => [Date.parse(sample.at), sample.memoryBytes]);
   return h("div.charts",
@@ -67,17 +68,20 @@ export function usageCharts(samples, { cpus, memory, hasTraffic }) {
 }
 
 /**
- * Adds a history's new samples to those that a page has. The daemon keeps one sample per 30 seconds, and a page that
- * stays open collects them more often.
- * @param {object[]} known
- * @param {object[]} fresh
- * @returns {object[]} The last hour, oldest first.
+ * Collects the usage samples of the last hour.
+ * @param {AbortSignal} signal
+ * @param {(isFirst: boolean) => Promise<object[]>} load Returns samples, oldest first. Known ones are skipped.
+ * @returns {import("../lib/live.js").Source}
  */
-export function mergeSamples(known, fresh) {
-  const result = [...known];
-  for (const sample of fresh) {
-    // Rates over shorter intervals are mostly noise.
-    if (result.length === 0 || Date.parse(sample.at) - Date.parse(result.at(-1).at) >= 1000) result.push(sample);
-  }
-  return result.filter((sample) => Date.parse(result.at(-1).at) - Date.parse(sample.at) <= 3_600_000);
+export function pollSamples(signal, load) {
+  let samples = [];
+  const sinceNewest = (sample) => Date.parse(sample.at) - Date.parse(samples.at(-1).at);
+  return poll(signal, async () => {
+    for (const sample of await load(samples.length === 0)) {
+      // Rates over shorter intervals are mostly noise.
+      if (samples.length === 0 || sinceNewest(sample) >= 1000) samples.push(sample);
+    }
+    samples = samples.filter((sample) => sinceNewest(sample) >= -3_600_000);
+    return samples;
+  }, () => (samples.length < 3 ? 1200 : 5000));
 }

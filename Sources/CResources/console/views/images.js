@@ -4,7 +4,7 @@ import { WAIT, list, post } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
 import { poll } from "../lib/live.js";
-import { operationTracker } from "../lib/stores.js";
+import { watchOperations } from "../lib/stores.js";
 import { ask, deleteAction } from "../ui/dialog.js";
 import { columns, listPage } from "../ui/page.js";
 import { toast } from "../ui/toast.js";
@@ -48,21 +48,22 @@ export const imagesView = {
   title: "Images",
   needs: ["image:read"],
   render(signal) {
-    const track = operationTracker();
-    let operations = new Map();
+    const operations = watchOperations(signal);
     const images = poll(signal, async () => {
       const items = await list("images", {}, signal);
-      operations = await track(items.filter(isInProgress).map((image) => image.metadata.id), signal);
+      await operations.track(items.filter(isInProgress).map((image) => image.metadata.id));
       return items;
-    }, (items) => (items.some(isInProgress) ? 700 : undefined));
+    }, (items) => (items.some(isInProgress) ? 1500 : undefined));
+    const state = (image) =>
+      [columns.state.cell(image), isInProgress(image) && progress(operations.value.get(image.metadata.id))];
     return listPage(signal, {
       title: "Images",
       summary: "The root file systems that VMs boot from.",
       noun: ["image"],
-      sources: [images],
+      sources: [images, operations],
       columns: () => [
         { ...columns.name, class: "wrap" },
-        { ...columns.state, cell: (image) => [columns.state.cell(image), progress(operations.get(image.metadata.id))] },
+        { ...columns.state, cell: state },
         { title: "Source", class: "wide text", cell: (image) => [origin(image), image.status.shared && " (shared)"] },
         {
           title: "On disk",

@@ -3,11 +3,11 @@
 import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, capitalize, plural } from "../lib/format.js";
-import { poll, rebuilding, region } from "../lib/live.js";
+import { rebuilding, region } from "../lib/live.js";
 import { can, session } from "../lib/session.js";
 import { allVMs, pollNodes, vms } from "../lib/stores.js";
 import { actionButtons } from "../ui/actions.js";
-import { mergeSamples, usageCharts } from "../ui/chart.js";
+import { pollSamples, usageCharts } from "../ui/chart.js";
 import { columns, detailHeader, listPage, listing } from "../ui/page.js";
 import { badge, card, chips, code, empty, facts, link, loaded, meter, resourceLink, time } from "../ui/widgets.js";
 import { drainCard, drains, nodeActions } from "./node-actions.js";
@@ -94,12 +94,10 @@ function conditions(node) {
 }
 
 function usageCard(signal, node) {
-  let samples = [];
-  const history = poll(signal, async () => {
-    const response = await get(path`nodes/${node.metadata.id}/history`, {}, signal);
-    return (samples = mergeSamples(samples, response.samples ?? []));
-  }, () => (samples.length < 3 ? 1500 : 5000));
-  return region(signal, [history], () => card("Usage", loaded(history, () => usageCharts(samples, node.status))));
+  const load = async () => (await get(path`nodes/${node.metadata.id}/history`, {}, signal)).samples ?? [];
+  const history = pollSamples(signal, load);
+  return region(signal, [history], () =>
+    card("Usage", loaded(history, (samples) => usageCharts(samples, node.status))));
 }
 
 function vmList(signal, node) {

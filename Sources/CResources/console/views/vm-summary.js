@@ -5,8 +5,8 @@ import { h } from "../lib/dom.js";
 import { bytes, capitalize, commandLine, duration, plural } from "../lib/format.js";
 import { Source, poll, rebuilding, region } from "../lib/live.js";
 import { can } from "../lib/session.js";
-import { allVMs, nodeName, operationTracker, pollNodes, vms } from "../lib/stores.js";
-import { mergeSamples, usageCharts } from "../ui/chart.js";
+import { allVMs, nodeName, pollNodes, vms, watchOperations } from "../lib/stores.js";
+import { pollSamples, usageCharts } from "../ui/chart.js";
 import {
   badge, card, chips, code, empty, facts, loaded, notice, progress, resourceLink, time,
 } from "../ui/widgets.js";
@@ -18,19 +18,19 @@ const MOST_COPIES = 20;
 const isChanging = inPhase("pending", "scheduled", "preparing", "starting");
 
 /** Polls what a VM that has not started is waiting for: a node, or its image. */
-function pollObstacles(signal, current) {
-  const operations = operationTracker();
+function pollObstacles(signal, current, operations) {
   return poll(signal, async () => {
     const vm = current();
     if (isUnscheduled(vm)) return get(path`vms/${vm.metadata.id}/placement`, {}, signal);
     if (!isChanging(vm) || !vm.spec.imageID || !can("image:read")) return {};
     const image = await get(path`images/${vm.spec.imageID}`, {}, signal);
     if (!["pending", "building"].includes(image.status.state)) return {};
-    return { image, operation: (await operations([vm.spec.imageID], signal)).get(vm.spec.imageID) };
+    await operations.track([vm.spec.imageID]);
+    return { image };
   }, () => 2000);
 }
 
-function explanation(vm, { nodes = [], image, operation } = {}) {
+function explanation(vm, operation, { nodes = [], image } = {}) {
   const { lastError, restarts } = vm.status;
   const conditions = notableConditions(vm);
   if (isReady(vm) && conditions.length === 0) return undefined;
@@ -53,14 +53,16 @@ function usageCard(signal, current) {
   const hasUsage = () => inPhase("running", "paused")(current());
   return rebuilding(signal, vms, hasUsage, (inner) => {
     if (!hasUsage()) return [];
-    let samples = [];
-    const history = poll(inner, async () => {
-      const response = await get(path`vms/${current().metadata.id}/history`, {}, inner);
-      return (samples = mergeSamples(samples, response.samples ?? []));
-    }, () => (samples.length < 3 ? 1500 : 5000));
+    const { id } = current().metadata;
+    // The history has a sample every 30 seconds, and the stats have one of this moment.
+    const history = pollSamples(inner, async (isFirst) => {
+      const { samples = [] } = isFirst ? await get(path`vms/${id}/history`, {}, inner) : {};
+      const { items = [] } = await get("stats", { names: id }, inner);
+      return [...samples, ...items.map((item) => item.figures).filter(Boolean)];
+    });
     return region(inner, [history], () => {
       const { cpus, memory } = current().status.shape ?? current().spec;
-      return card("Usage", loaded(history, () => usageCharts(samples, { cpus, memory, hasTraffic: true })));
+      return card("Usage", loaded(history, (samples) => usageCharts(samples, { cpus, memory, hasTraffic: true })));
     });
   });
 }
@@ -155,8 +157,10 @@ export function summaryTab(signal, current) {
   const isWaiting = () => isChanging(current()) || isUnscheduled(current());
   return [
     rebuilding(signal, vms, isWaiting, (inner) => {
-      const obstacles = isWaiting() ? pollObstacles(inner, current) : new Source();
-      return region(inner, [vms, obstacles], () => explanation(current(), obstacles.value));
+      const operations = watchOperations(inner);
+      const obstacles = isWaiting() ? pollObstacles(inner, current, operations) : new Source();
+      return region(inner, [vms, obstacles, operations], () =>
+        explanation(current(), operations.value.get(current().spec.imageID), obstacles.value));
     }),
     usageCard(signal, current),
     region(signal, [vms, nodes], () => h("div.columns",
