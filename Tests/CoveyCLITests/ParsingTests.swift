@@ -24,6 +24,7 @@ import Testing
         ["node", "uncordon", "a"], ["node", "drain", "a"], ["vm", "migrate", "web", "--to", "b"],
         ["tenant", "create", "ci"], ["tenant", "ls"], ["tenant", "inspect", "ci"], ["tenant", "rm", "ci"],
         ["quota", "set", "ci", "--vms", "5"], ["quota", "show", "ci"], ["audit", "ls"], ["audit", "verify"],
+        ["ui", "--role", "viewer"],
         ["tenant", "set", "ci", "--allow", "none"], ["login", "https://a"], ["context", "ls"], ["context", "use", "a"],
         ["context", "rm", "a"], ["auth", "whoami"], ["auth", "can-i", "create", "vm"], ["auth", "ca"],
         ["token", "create", "ci", "--role", "viewer"], ["token", "ls"], ["token", "rm", "ci"], ["role", "ls"],

@@ -3,7 +3,7 @@ extension PrintedValue {
     /// free maps sorted by key.
     package init(encoding value: some Encodable) throws {
         let node = Node()
-        try node.encode(value, path: [])
+        try node.encode(value)
         self = node.value
     }
 }
@@ -29,6 +29,8 @@ private final class Node {
     func field(_ name: String) -> Node {
         var fields: [(name: String, node: Node)] = []
         if case .object(let present) = content { fields = present }
+        // Or appending would copy the array.
+        content = .value(.null)
         let node = Node()
         fields.append((name, node))
         content = .object(fields)
@@ -38,21 +40,24 @@ private final class Node {
     func element() -> Node {
         var nodes: [Node] = []
         if case .list(let present) = content { nodes = present }
+        content = .value(.null)
         let node = Node()
         nodes.append(node)
         content = .list(nodes)
         return node
     }
 
-    func encode(_ value: some Encodable, path: [any CodingKey]) throws {
-        switch value {
-        case let map as [String: String]:
+    /// The types are compared first, because a cast that fails takes longer than all the rest.
+    func encode<Value: Encodable>(_ value: Value) throws {
+        if Value.self == String.self, let text = value as? String {
+            content = .value(.text(text))
+        } else if Value.self == [String: String].self, let map = value as? [String: String] {
             content = .value(
                 .object(map.sorted { $0.key < $1.key }.map { PrintedValue.Field($0.key, .text($0.value)) }))
-        case let text as String: content = .value(.text(text))
-        case let bool as Bool: content = .value(.bool(bool))
-        case let value as PrintedValue: content = .value(value)
-        case _: try value.encode(to: TreeEncoder(node: self, codingPath: path))
+        } else if Value.self == PrintedValue.self, let printed = value as? PrintedValue {
+            content = .value(printed)
+        } else {
+            try value.encode(to: TreeEncoder(node: self))
         }
     }
 }
@@ -66,72 +71,72 @@ extension PrintedValue: Encodable {
 
 private struct TreeEncoder: Encoder {
     let node: Node
-    let codingPath: [any CodingKey]
+    var codingPath: [any CodingKey] { [] }
     var userInfo: [CodingUserInfoKey: Any] { [:] }
 
     func container<Key: CodingKey>(keyedBy type: Key.Type) -> KeyedEncodingContainer<Key> {
         if case .object = node.content {} else { node.content = .object([]) }
-        return KeyedEncodingContainer(Keyed<Key>(node: node, codingPath: codingPath))
+        return KeyedEncodingContainer(Keyed<Key>(node: node))
     }
 
     func unkeyedContainer() -> any UnkeyedEncodingContainer {
         node.content = .list([])
-        return Unkeyed(node: node, codingPath: codingPath)
+        return Unkeyed(node: node)
     }
 
-    func singleValueContainer() -> any SingleValueEncodingContainer { Single(node: node, codingPath: codingPath) }
+    func singleValueContainer() -> any SingleValueEncodingContainer { Single(node: node) }
 }
 
 private struct Keyed<Key: CodingKey>: KeyedEncodingContainerProtocol {
     let node: Node
-    let codingPath: [any CodingKey]
+    var codingPath: [any CodingKey] { [] }
 
     func encodeNil(forKey key: Key) { node.field(key.stringValue).content = .value(.null) }
 
     func encode(_ value: some Encodable, forKey key: Key) throws {
-        try node.field(key.stringValue).encode(value, path: codingPath + [key])
+        try node.field(key.stringValue).encode(value)
     }
 
     func nestedContainer<Nested: CodingKey>(
         keyedBy keyType: Nested.Type, forKey key: Key
     ) -> KeyedEncodingContainer<Nested> {
-        TreeEncoder(node: node.field(key.stringValue), codingPath: codingPath + [key]).container(keyedBy: keyType)
+        TreeEncoder(node: node.field(key.stringValue)).container(keyedBy: keyType)
     }
 
     func nestedUnkeyedContainer(forKey key: Key) -> any UnkeyedEncodingContainer {
-        TreeEncoder(node: node.field(key.stringValue), codingPath: codingPath + [key]).unkeyedContainer()
+        TreeEncoder(node: node.field(key.stringValue)).unkeyedContainer()
     }
 
-    func superEncoder() -> any Encoder { TreeEncoder(node: node.field("super"), codingPath: codingPath) }
+    func superEncoder() -> any Encoder { TreeEncoder(node: node.field("super")) }
 
     func superEncoder(forKey key: Key) -> any Encoder {
-        TreeEncoder(node: node.field(key.stringValue), codingPath: codingPath + [key])
+        TreeEncoder(node: node.field(key.stringValue))
     }
 }
 
 private struct Unkeyed: UnkeyedEncodingContainer {
     let node: Node
-    let codingPath: [any CodingKey]
+    var codingPath: [any CodingKey] { [] }
     var count: Int { if case .list(let nodes) = node.content { nodes.count } else { 0 } }
 
     func encodeNil() { node.element().content = .value(.null) }
 
-    func encode(_ value: some Encodable) throws { try node.element().encode(value, path: codingPath) }
+    func encode(_ value: some Encodable) throws { try node.element().encode(value) }
 
     func nestedContainer<Nested: CodingKey>(keyedBy keyType: Nested.Type) -> KeyedEncodingContainer<Nested> {
-        TreeEncoder(node: node.element(), codingPath: codingPath).container(keyedBy: keyType)
+        TreeEncoder(node: node.element()).container(keyedBy: keyType)
     }
 
     func nestedUnkeyedContainer() -> any UnkeyedEncodingContainer {
-        TreeEncoder(node: node.element(), codingPath: codingPath).unkeyedContainer()
+        TreeEncoder(node: node.element()).unkeyedContainer()
     }
 
-    func superEncoder() -> any Encoder { TreeEncoder(node: node.element(), codingPath: codingPath) }
+    func superEncoder() -> any Encoder { TreeEncoder(node: node.element()) }
 }
 
 private struct Single: SingleValueEncodingContainer {
     let node: Node
-    let codingPath: [any CodingKey]
+    var codingPath: [any CodingKey] { [] }
 
     func encodeNil() { node.content = .value(.null) }
     func encode(_ value: Bool) { node.content = .value(.bool(value)) }
@@ -148,7 +153,7 @@ private struct Single: SingleValueEncodingContainer {
     func encode(_ value: UInt16) { node.content = .value(.integer(Int64(value))) }
     func encode(_ value: UInt32) { node.content = .value(.integer(Int64(value))) }
     func encode(_ value: UInt64) throws { try unsigned(value) }
-    func encode(_ value: some Encodable) throws { try node.encode(value, path: codingPath) }
+    func encode(_ value: some Encodable) throws { try node.encode(value) }
 
     private func unsigned(_ value: UInt64) throws {
         guard let number = Int64(exactly: value) else {

@@ -31,12 +31,9 @@ package indirect enum PrintedValue: Hashable, Sendable {
 
     /// JSON on one line.
     package var compactJSON: String {
-        switch self {
-        case .list(let items): "[" + items.map(\.compactJSON).joined(separator: ",") + "]"
-        case .object(let fields):
-            "{" + fields.map { "\(PrintedValue.quoted($0.name)):\($0.value.compactJSON)" }.joined(separator: ",") + "}"
-        case .null, .bool, .integer, .number, .text: scalar
-        }
+        var text = ""
+        writeCompactJSON(&text)
+        return text
     }
 
     /// YAML, with a newline at the end.
@@ -59,6 +56,26 @@ package indirect enum PrintedValue: Hashable, Sendable {
         case .text(let value): PrintedValue.quoted(value)
         case .list: "[]"
         case .object: "{}"
+        }
+    }
+
+    private func writeCompactJSON(_ text: inout String) {
+        switch self {
+        case .list(let items) where !items.isEmpty:
+            for (index, item) in items.enumerated() {
+                text += index == 0 ? "[" : ","
+                item.writeCompactJSON(&text)
+            }
+            text += "]"
+        case .object(let fields) where !fields.isEmpty:
+            for (index, field) in fields.enumerated() {
+                text += index == 0 ? "{" : ","
+                text += PrintedValue.quoted(field.name)
+                text += ":"
+                field.value.writeCompactJSON(&text)
+            }
+            text += "}"
+        case .list, .object, .null, .bool, .integer, .number, .text: text += scalar
         }
     }
 
@@ -136,6 +153,8 @@ package indirect enum PrintedValue: Hashable, Sendable {
 
     /// A JSON string; also a double-quoted YAML scalar.
     private static func quoted(_ text: String) -> String {
+        let isPlain = text.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7F && $0 != 0x22 && $0 != 0x5C }
+        if isPlain { return "\"" + text + "\"" }
         var result = "\""
         for scalar in text.unicodeScalars {
             switch scalar {

@@ -77,7 +77,7 @@ struct FormatTests {
         "vm migrate", "node drain", "cluster hold", "cluster rotate-ca", "cluster init", "cluster join",
         "cluster leave", "cluster status", "cluster backup", "cluster restore",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
-        "node rm", "login", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
+        "node rm", "login", "ui", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
     ]
 
     @Test("every verb is walked, here or elsewhere")

@@ -3,6 +3,7 @@ import CoveyModel
 import CoveyStore
 import GRPCCore
 import GRPCNIOTransportHTTP2Posix
+import HTTPTypes
 import SwiftProtobuf
 import Synchronization
 import Testing
@@ -23,7 +24,7 @@ struct EveryMethodTests {
     private static let forAnybody: Set = ["Health/Check"]
     private static let forAnyCredential = forAnybody.union([
         "Health/Watch", "ServerReflection/ServerReflectionInfo", "Monitoring/Version", "Auth/WhoAmI", "Auth/Login",
-        "Auth/CanI", "Auth/GetCA",
+        "Auth/CanI", "Auth/GetCA", "Auth/ListPermissions", "Auth/CreateLoginURL",
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
@@ -78,7 +79,8 @@ struct EveryMethodTests {
         refusal: RPCError.Code = .permissionDenied
     ) async throws {
         for method in methods {
-            let message = try request(method.input)
+            // Without a token in field 2 it would create one, which takes more.
+            let message = try request(method.input) + (method.name == "CreateLoginURL" ? [0x12, 1, 0x78] : [])
             var code: RPCError.Code?
             do {
                 try await client.bidirectionalStreaming(
@@ -97,10 +99,32 @@ struct EveryMethodTests {
         }
     }
 
+    /// The same over every HTTP route.
+    private func check(_ http: RawHTTP, as role: String, refusal: Int = 403) async throws {
+        for endpoint in try Endpoint.all(APITypes()) {
+            let rpc = endpoint.rpc.descriptor
+            let method = try #require(methods.first { $0.path == rpc.fullyQualifiedMethod })
+            let path = endpoint.route.path.replacing("{tenant}", with: "team").replacing(/\{\w+\}/, with: "x")
+            let query = [("tenant", "team"), ("path", "/x")].filter { endpoint.query[$0.0] != nil }
+            let status = try await http.status(
+                endpoint.route.method.rawValue, "/v1/\(path)?" + query.map { "\($0)=\($1)" }.joined(separator: "&"),
+                headers: endpoint.route.form == .socket ? RawHTTP.handshake : [],
+                body: rpc.method == "CreateLoginURL" ? #"{"token":"x"}"# : "")
+            let isRefused = status == 403 || status == 401 && method.name != "CheckLogin"
+            #expect(Self.allows(role, method) ? !isRefused : status == refusal, "\(role): \(path): \(status)")
+        }
+    }
+
+    @Test("every RPC has an HTTP route")
+    func routes() {
+        let own = descriptors.methods.map(\.path).filter { $0.hasPrefix("covey.v1.") }
+        #expect(Set(Routes.all.map { "covey.v1.\($0.rpc)" }) == Set(own))
+    }
+
     @Test("without a valid credential only the health check answers")
     func invalid() async throws {
         #expect(methods.count > 120)
-        try await TestCluster.with(nodes: 2) { cluster in
+        try await TestCluster.with(nodes: 2, http: HTTPLimits()) { cluster in
             let (expired, revoked) = (
                 try await cluster.token("cluster-admin", in: nil, ttl: .seconds(60)),
                 try await cluster.token("cluster-admin", in: nil)
@@ -112,6 +136,7 @@ struct EveryMethodTests {
             try await cluster.stock(on: 1) { client in
                 for token in [nil, expired, revoked, guessed, "jwt.forged"] {
                     try await check(client, .bearer(token), as: "nobody", refusal: .unauthenticated)
+                    try await check(cluster.http(token), as: "nobody", refusal: 401)
                 }
                 var forged: GRPCCore.Metadata = [CallChain.peerKey: "0", CallChain.rightsKey: "0 0"]
                 forged.addBinary(Array("default\nteam\n*:*\nnode:*\nuid:0".utf8), forKey: Caller.forwardedKey)
@@ -121,10 +146,10 @@ struct EveryMethodTests {
     }
 
     @Test(
-        "a role reaches its methods and no others, directly and forwarded by a node",
+        "a role reaches its methods and no others, directly, over HTTP and forwarded by a node",
         arguments: ["stranger", "viewer", "operator", "admin", "cluster-admin"])
     func roles(_ role: String) async throws {
-        try await TestCluster.with(nodes: 2) { cluster in
+        try await TestCluster.with(nodes: 2, http: HTTPLimits()) { cluster in
             try await cluster.local { try await $0.createTenant("team") }
             let token =
                 role == "stranger"
@@ -137,6 +162,7 @@ struct EveryMethodTests {
             let caller = try await authenticator.caller(.bearer(token))
             forwarded.addBinary(try #require(caller.forwarded(in: try Tenant("team"))), forKey: Caller.forwardedKey)
             try await cluster.hosts[0].peers.call(cluster.hosts[1].id) { try await check($0, forwarded, as: role) }
+            try await check(cluster.http(token), as: role)
             try await cluster.stock { try await check($0, .bearer(token), as: role) }
         }
     }

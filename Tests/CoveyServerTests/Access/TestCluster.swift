@@ -72,7 +72,8 @@ struct TestCluster: Sendable {
     }
 
     static func with(
-        nodes: Int = 1, limits: RemoteLimits = generous, _ body: @Sendable (TestCluster) async throws -> Void
+        nodes: Int = 1, limits: RemoteLimits = generous, http: HTTPLimits? = nil,
+        _ body: @Sendable (TestCluster) async throws -> Void
     ) async throws {
         var cluster = try await TestCluster()
         try makeFolder(cluster.folder)
@@ -80,7 +81,7 @@ struct TestCluster: Sendable {
         let ca = try CertificateAuthority(name: "test", now: Date())
         try await withThrowingTaskGroup { group in
             defer { group.cancelAll() }
-            for name in ["a", "b", "c"].prefix(nodes) { try await cluster.start(name, ca, limits, &group) }
+            for name in ["a", "b", "c"].prefix(nodes) { try await cluster.start(name, ca, limits, http, &group) }
             try await until { [cluster] in
                 try await cluster.repositories.nodes.present().count == nodes
             }
@@ -89,7 +90,7 @@ struct TestCluster: Sendable {
     }
 
     private mutating func start(
-        _ name: String, _ ca: CertificateAuthority, _ limits: RemoteLimits,
+        _ name: String, _ ca: CertificateAuthority, _ limits: RemoteLimits, _ http: HTTPLimits?,
         _ group: inout ThrowingTaskGroup<Void, any Error>
     ) async throws {
         let (id, key, nodes) = (ids.next(Node.self), PEM.newKey(), repositories.nodes)
@@ -105,6 +106,7 @@ struct TestCluster: Sendable {
             version: DaemonVersion(version: "1.2.3", commit: nil, instance: "0badcafe", root: folder),
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), catalogs: ["acme"])
         settings.remote.limits = limits
+        settings.remote.http = http.map { _ in NodeAddress(ip: loopback, port: 0) }
         let (logger, member) = (Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, Member(identity))
         let end = clock.now.advanced(by: .seconds(3600))
         let server = try APIServer(
@@ -128,6 +130,7 @@ struct TestCluster: Sendable {
             defer { bound.finish() }
             try await server.serveTCP(node: (member, member)) { bound.yield($0) }
         }
+        if let http { group.addTask { try await server.serveHTTP(limits: http) { [] } } }
         for await port in ports.prefix(2) { host.port += port }
         var node = Node.simulated(name, id: id, cpus: 64, memory: .gibibytes(64))
         node.status.address = NodeAddress(ip: loopback, port: host.port)

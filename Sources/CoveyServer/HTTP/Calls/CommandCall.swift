@@ -20,11 +20,24 @@ final class CommandCall: Sendable {
 
     private let request: RoutedRequest
     private let state = Mutex(State())
+    private let begun = ShutdownSignal()
 
     init(_ request: RoutedRequest) { self.request = request }
 
     func respond() async throws {
-        try await request.caller.call(request.endpoint.rpc.descriptor, first: first, next: next, respond: take)
+        try await withThrowingTaskGroup { group in
+            group.addTask { [self] in
+                try await request.caller.call(request.endpoint.rpc.descriptor, first: first, next: next, respond: take)
+            }
+            group.addTask { [self] in
+                await begun.wait()
+                // The signal queues behind input that the command does not read. Leaving the call hangs it up.
+                try await Task.sleep(until: state.withLock { $0.deadline } + Self.grace)
+                throw CoveyError(.deadline, "the command timed out, and could not be killed")
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
         var (result, stdout, stderr) = state.withLock { ($0.result, $0.stdout, $0.stderr) }
         result.stdout = String(decoding: stdout, as: UTF8.self)
         result.stderr = String(decoding: stderr, as: UTF8.self)
@@ -55,6 +68,7 @@ final class CommandCall: Sendable {
             state.input = stride(from: 0, to: stdin.count, by: size).map { .standardInput(stdin[$0...].prefix(size)) }
             if !stdin.isEmpty { state.input.append(.end(true)) }
         }
+        begun.raise()
         return try Covey_V1_ExecRequest.with { $0.start = start }.serializedBytes()
     }
 
@@ -63,8 +77,7 @@ final class CommandCall: Sendable {
         if input == nil {
             let (deadline, wasKilled) = state.withLock { ($0.deadline, $0.result.timedOut) }
             // The call ends this wait when the command exits.
-            try await Task.sleep(until: wasKilled ? .now + Self.grace : deadline)
-            guard !wasKilled else { throw CoveyError(.deadline, "the command timed out, and did not end when killed") }
+            try await Task.sleep(until: wasKilled ? deadline + Self.grace * 2 : deadline)
             state.withLock { $0.result.timedOut = true }
             input = .signal(9)
         }

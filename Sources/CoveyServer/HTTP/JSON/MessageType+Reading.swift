@@ -12,12 +12,8 @@ extension MessageType {
         try Self.checkDepth(json)
         do {
             return try JSONDecoder().decode(JSONMessage.self, from: Data(json), configuration: self).bytes
-        } catch let error as DecodingError {
-            var detail = ""
-            if case .dataCorrupted(let context) = error, let cause = context.underlyingError as? CocoaError {
-                detail = cause.userInfo["NSDebugDescription"].map { ": \($0)" } ?? ""
-            }
-            throw CoveyError(.invalid, "the body is not valid JSON\(detail)", remedy: "send one JSON object in UTF-8")
+        } catch is DecodingError {
+            throw CoveyError(.invalid, "the body is not valid JSON", remedy: "send one JSON object in UTF-8")
         }
     }
 

@@ -7,7 +7,7 @@ final class ModelSchemas {
     /// Types that read one string accept one of these.
     private static let texts = [
         "", "2030-01-31T12:00:00Z", "01890000-0000-7000-8000-000000000000", "0badcafe", "10.0.0.0/24", "10.0.0.1",
-        "fd00::/64", "fd00::1", "02:00:00:00:00:01", "never", "open", "1:1", "a",
+        "fd00::/64", "fd00::1", "02:00:00:00:00:01", "never", "open", "true", "pending", "1:1", "a",
         "sha256:" + String(repeating: "0", count: 64),
     ]
 
@@ -75,6 +75,11 @@ extension Array: SchemaContainer where Element: Decodable {
 
 extension Set: SchemaContainer where Element: Decodable {
     fileprivate static var empty: Self { [] }
+    fileprivate static func schema(_ schemas: ModelSchemas) -> PrintedValue { [Element].schema(schemas) }
+}
+
+extension EmptyWhenAbsent: SchemaContainer {
+    fileprivate static var empty: Self { Self(wrappedValue: []) }
     fileprivate static func schema(_ schemas: ModelSchemas) -> PrintedValue { [Element].schema(schemas) }
 }
 
