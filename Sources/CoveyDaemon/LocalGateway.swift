@@ -164,7 +164,7 @@ package struct LocalGateway: NodeGateway {
         }
         if let transfers = agent.transfers, spec.kind == .migrateMachine { board = transfers }
         var last: [OperationStage] = []
-        for await _ in board.changes() {
+        for await _ in board.changes(atOnce: !targets.flatMap(board.stages).isEmpty) {
             let stages = targets.flatMap(board.stages)
             if stages.isEmpty {
                 // A VM's transfers may begin at any time; its caller stops following when the operation ends.

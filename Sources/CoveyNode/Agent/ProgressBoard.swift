@@ -33,6 +33,9 @@ package final class ProgressBoard: Sendable {
     /// The stages of the work on a target, by the target's id.
     package func stages(of target: String) -> [OperationStage] { stages.withLock { $0[target] ?? [] } }
 
-    /// Yields after each change, from now on.
-    package func changes() -> AsyncStream<Void> { signal.subscribe() }
+    /// Yields after each change from now on and, if `atOnce`, also before the first.
+    package func changes(atOnce: Bool = false) -> AsyncStream<Void> {
+        defer { if atOnce { signal.notify() } }
+        return signal.subscribe()
+    }
 }
