@@ -43,9 +43,9 @@ export function words(identifier) {
   return identifier.replace(/([a-z])([A-Z])/g, "$1 $2").toLowerCase();
 }
 
-/** @type {(text: string) => string} */
+/** @type {(text: string) => string} Makes a message of the daemon begin like a sentence. */
 export function capitalize(text) {
-  return text.charAt(0).toUpperCase() + text.slice(1);
+  return text.replace(/^(vm\b|.)/, (start) => start.toUpperCase());
 }
 
 /** @type {(map?: Record<string, string>) => string[]} Each entry as `KEY=VALUE`, sorted. */

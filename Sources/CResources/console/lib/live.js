@@ -6,11 +6,12 @@ import { h, patch } from "./dom.js";
 const POLL_INTERVAL = 4000;
 const LONGEST_RETRY_DELAY = 4000;
 /** Changes that arrive within this many milliseconds are rendered together. */
-const RENDER_DELAY = 60;
+const RENDER_DELAY = 30;
 
 /** A value that is loaded in the background. `value` is undefined until then, and survives later errors. */
 export class Source extends EventTarget {
   #isScheduled = false;
+  #renderTime = 0;
 
   constructor(value) {
     super();
@@ -33,10 +34,13 @@ export class Source extends EventTarget {
   notify() {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
+    // Thousands of VMs that keep changing must leave time for the user's input.
     setTimeout(() => {
+      const began = performance.now();
       this.#isScheduled = false;
       this.dispatchEvent(new Event("change"));
-    }, this.value === undefined ? 0 : RENDER_DELAY);
+      this.#renderTime = performance.now() - began;
+    }, Math.max(RENDER_DELAY, 4 * this.#renderTime));
   }
 
   /** Calls a listener now and after every change. */

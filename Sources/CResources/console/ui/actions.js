@@ -36,7 +36,6 @@ function moveFocus(menu, event) {
   const entries = [...menu.children];
   const index = entries.indexOf(document.activeElement);
   const next = { ArrowDown: (index + 1) % entries.length, ArrowUp: index - 1, Home: 0, End: -1 }[event.key];
-  if (event.key === "Tab") menu.hidePopover();
   if (next === undefined) return;
   event.preventDefault();
   entries.at(next).focus();
@@ -44,12 +43,16 @@ function moveFocus(menu, event) {
 
 // The menu is outside the table, so that updates of the table neither close nor clip it.
 function openMenu(opener, actions, item) {
-  const choose = (action) => {
+  const close = () => {
     menu.hidePopover();
     opener.focus();
+  };
+  const choose = (action) => {
+    close();
     perform(action, item);
   };
-  const menu = h("div.menu", { popover: "auto", role: "menu", onkeydown: (event) => moveFocus(menu, event) },
+  const onkeydown = (event) => (["Escape", "Tab"].includes(event.key) ? close() : moveFocus(menu, event));
+  const menu = h("div.menu", { popover: "auto", role: "menu", onkeydown },
     actions.map((action) =>
       h("button", { type: "button", role: "menuitem", class: action.style, onclick: () => choose(action) },
         action.label)));

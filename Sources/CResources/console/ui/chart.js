@@ -40,7 +40,7 @@ function chart(title, series, format, least) {
     h("span", { class: series.length > 1 && `legend series-${index}` }, `${one.name} ${format(one.points.at(-1)[1])}`);
   const plot = { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": title };
   return h("figure.chart",
-    h("figcaption", h("strong", title), series.map(latest)),
+    h("figcaption", h("span.muted", title), h("div.latest", series.map(latest))),
     end > start
       ? [h("div.axis", format(top)), svg("svg", plot, series.map(line)),
         h("div.axis", h("span", clockTime(start)), h("span", clockTime(end)))]

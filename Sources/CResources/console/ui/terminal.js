@@ -2,13 +2,16 @@
 
 import { ApiError, openSocket, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { code, empty, problem } from "./widgets.js";
+import { empty, problem } from "./widgets.js";
 import { openScreen } from "./xterm.js";
 
 const SHELL = ["/bin/sh", "-c", "if command -v bash >/dev/null; then exec bash; else exec sh; fi"];
 
 /** A paste is sent in frames of this many bytes, which is below the server's limit. */
 const FRAME_SIZE = 8192;
+
+const SIGHUP = 1;
+const HANG_UP_TIME = 10_000;
 
 /**
  * @param {AbortSignal} signal
@@ -75,17 +78,30 @@ export function terminalPane(signal, vm) {
     connect();
     const observer = new ResizeObserver(() => send(JSON.stringify({ resize: screen.fit() })));
     observer.observe(container);
+    addEventListener("pagehide", hangUp, { signal });
     signal.addEventListener("abort", () => {
       observer.disconnect();
-      // Closing a socket that is still connecting is reported as an error.
-      if (socket.readyState === WebSocket.CONNECTING) socket.onopen = () => socket.close();
-      else socket.close();
+      hangUp();
     });
   }
 
-  openScreen(signal, container, { onInput, onKey }).then(start, () => pane.replaceChildren(h("div.card", empty(
-    "The terminal needs xterm.js",
-    "Install it on the daemon's host, then reload this page.",
-    code("sudo apt install libjs-xterm node-xterm")))));
+  // A command outlives its connection, and nobody could return to this shell.
+  function hangUp() {
+    if (socket.readyState === WebSocket.CONNECTING) return socket.addEventListener("open", hangUp);
+    const leaving = socket;
+    send(JSON.stringify({ signal: SIGHUP }));
+    // The server closes the socket when the shell has exited. Closing it first could cancel the signal.
+    setTimeout(() => leaving.close(), HANG_UP_TIME);
+  }
+
+  function showFailure(error) {
+    if (signal.aborted) return;
+    pane.replaceChildren(h("div.card", empty("The terminal needs xterm.js",
+      "Install it on the daemon's host, then reload this page.",
+      h("code.command", "sudo apt install libjs-xterm node-xterm"),
+      h("small.muted", error.message))));
+  }
+
+  openScreen(signal, container, { onInput, onKey }).then(start, showFailure);
   return pane;
 }

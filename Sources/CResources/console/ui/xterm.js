@@ -33,7 +33,7 @@ async function load() {
   document.head.append(sheet);
   // Trusted Types forbid setting a script's source, but not an import. The script defines a global.
   await Promise.all([import("/console/xterm/xterm.js"), styled]);
-  if (globalThis.Terminal.prototype.onData) redirectInlineStyles();
+  if ("onData" in globalThis.Terminal.prototype) redirectInlineStyles();
   return globalThis.Terminal;
 }
 

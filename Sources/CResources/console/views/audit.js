@@ -26,7 +26,7 @@ const verify = {
 
 function outcome({ result }) {
   if (["denied", "unauthenticated"].includes(result)) return "denied";
-  return ["ok", "started"].includes(result) ? result : "failed";
+  return ["ok", "started", "cancelled"].includes(result) ? result : "failed";
 }
 
 /** Clients name VMs by ID, which tells a reader little. */
@@ -54,7 +54,7 @@ const auditColumns = [
     cell: (entry) => badge(entry.result, { ok: "good", denied: "bad", failed: "warn" }[outcome(entry)] ?? "plain"),
   },
   { title: "Call", class: "below", cell: (entry) => entry.method, sort: (entry) => entry.method },
-  { title: "Resource", class: "wide text", cell: resource },
+  { title: "Resource", class: "wide cut", cell: (entry) => h("span", { title: entry.resource }, resource(entry)) },
   { title: "Tenant", class: "wide", cell: (entry) => entry.tenant },
   { title: "Source", class: "wide", cell: (entry) => entry.source },
 ];

@@ -2,16 +2,21 @@
 
 import { h } from "../lib/dom.js";
 import { words } from "../lib/format.js";
-import { EVENT_LIMIT, watchEvents } from "../lib/stores.js";
+import { EVENT_LIMIT, vms, watchEvents } from "../lib/stores.js";
 import { listPage } from "../ui/page.js";
 import { table } from "../ui/table.js";
 import { badge, empty, loaded, resourceLink, time } from "../ui/widgets.js";
+
+function resource({ target: { kind, name }, targetID }) {
+  const isDeleted = kind === "vm" && vms.isComplete && !vms.value.has(targetID);
+  return [h("span.muted", `${kind} `), isDeleted ? name : resourceLink(kind, name)];
+}
 
 const eventColumns = [
   { title: "Time", cell: (event) => time(event.lastSeen), sort: (event) => Date.parse(event.lastSeen) },
   {
     title: "Resource",
-    cell: ({ target }) => [h("span.muted", `${target.kind} `), resourceLink(target.kind, target.name)],
+    cell: resource,
     sort: (event) => event.target.name,
   },
   { title: "Event", cell: (event) => badge(event.reason), sort: (event) => event.reason },
@@ -48,7 +53,7 @@ export const eventsView = {
       title: "Events",
       summary: "What has happened in the last 24 hours.",
       noun: ["event"],
-      sources: [events],
+      sources: [events, vms],
       items: (byID) => [...byID.values()],
       columns: () => eventColumns,
       order: "-Time",

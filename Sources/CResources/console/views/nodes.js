@@ -24,16 +24,23 @@ function stateBadges(node) {
 }
 
 function reservation(label, nodes, resource, format) {
-  const sum = (amount) => nodes.reduce((total, node) => total + (amount(node.status)?.[resource] ?? 0), 0);
-  return meter(label, sum((status) => status.reserved), sum((status) => status), format);
+  const sum = (amount) => nodes.reduce((total, node) => total + (amount(node) ?? 0), 0);
+  const ratio = ({ spec }) => spec.overcommit?.[resource === "cpus" ? "cpu" : resource] ?? 1;
+  const capacity = sum((node) => Math.floor((node.status[resource] ?? 0) * ratio(node)));
+  return meter(label, sum((node) => node.status.reserved?.[resource]), capacity, format);
 }
 
-/** @type {(nodes: object[]) => HTMLElement} What VMs have reserved of the nodes' physical resources. */
+/** @type {(nodes: object[]) => HTMLElement} What VMs have reserved of the nodes' capacity. */
 export function capacityMeters(nodes) {
   return h("div.stack",
-    reservation("CPUs", nodes, "cpus"),
+    reservation("vCPUs", nodes, "cpus"),
     reservation("Memory", nodes, "memory", bytes),
-    reservation("Disk", nodes, "disk", bytes));
+    reservation("Disk", nodes, "disk", bytes),
+    nodes.some((node) => node.spec.overcommit) && h("small.muted", "The capacity includes overcommit."));
+}
+
+function address({ ip, port } = {}) {
+  return ip && (ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`);
 }
 
 function role({ status }) {
@@ -47,7 +54,7 @@ export const nodeColumns = [
   { title: "State", cell: stateBadges },
   { title: "Role", class: "wide", cell: role, sort: role },
   { title: "VMs", cell: (node) => node.status.machines ?? 0, sort: (node) => node.status.machines ?? 0 },
-  { title: "Reserved CPUs", class: "wide", cell: (node) => reservation("", [node], "cpus") },
+  { title: "Reserved vCPUs", class: "wide", cell: (node) => reservation("", [node], "cpus") },
   { title: "Reserved memory", class: "wide", cell: (node) => reservation("", [node], "memory", bytes) },
   { title: "Version", class: "wide", cell: (node) => node.status.version },
 ];
@@ -74,7 +81,7 @@ function details(node) {
   const ratios = Object.entries(spec.overcommit ?? {}).map(([resource, ratio]) => `${resource} ×${ratio}`);
   return card("Details", facts({
     Role: role(node),
-    Address: code(status.address),
+    Address: code(address(status.address)),
     Hardware: `${plural(status.cpus, "CPU")}, ${bytes(status.memory)} memory, ${status.architecture}`,
     Kernel: status.kernelRelease,
     Version: status.version,

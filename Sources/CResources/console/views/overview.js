@@ -57,7 +57,7 @@ function findProblems({ nodes, cluster }) {
     .filter((condition) => condition.state !== "true" && condition.type !== "HostNames")
     .map((condition) => ({
       subject: resourceLink("node", node.metadata.name),
-      state: condition.type === "Ready" ? badge("silent") : badge(condition.reason, "warn"),
+      state: condition.type === "Ready" ? badge("silent") : badge("warning", "warn"),
       text: condition.message,
     })));
   const ofVMs = allVMs().filter(vmProblem).map((vm) => ({ vm, text: vmProblem(vm) }));

@@ -16,7 +16,7 @@ const ITEMS = {
   cpus: { label: "vCPUs" },
   memory: { label: "Memory", isSize: true },
   disk: { label: "Disk", isSize: true },
-  storage: { label: "Image and snapshot storage", isSize: true },
+  storage: { label: "Storage", isSize: true },
   images: { label: "Images" },
   snapshots: { label: "Snapshots" },
   networks: { label: "Networks" },

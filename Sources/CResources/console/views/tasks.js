@@ -30,7 +30,7 @@ const submit = {
   run: () => ask({
     title: "Submit a task",
     fields: [
-      ...machineFields({ required: true, placeholder: "make test", hint: "Quotes group words; for pipes, use sh -c." }),
+      ...machineFields({ required: true, placeholder: "make test", hint: "Quotes group words; no shell is involved." }),
       { name: "retries", label: "Retries", type: "number", min: 0, placeholder: "0", isHalf: true },
       { name: "timeout", label: "Timeout", placeholder: "none, or such as 10m", parse: parseDuration, isHalf: true },
       { name: "count", label: "Array size", type: "number", min: 1, isHalf: true, isAdvanced: true },

@@ -14,9 +14,10 @@ function call(vm, verb, body) {
   return post(path`vms/${vm.metadata.id}/${verb}`, body, WAIT);
 }
 
-/** An action that needs no input. The VM's state shows its progress. */
+/** An action that needs no input. The VM's state shows its progress, and its failure. */
 function simple(label, when, isRare) {
-  return { label, needs: ["vm:change"], when, isRare, run: (vm) => call(vm, label.toLowerCase()) };
+  const run = (vm) => post(path`vms/${vm.metadata.id}/${label.toLowerCase()}`);
+  return { label, needs: ["vm:change"], when, isRare, run };
 }
 
 const stop = {

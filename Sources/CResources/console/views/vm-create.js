@@ -5,6 +5,7 @@ import { parseCommand, parseDuration, parseList, parsePairs, parseSize } from ".
 import { navigate } from "../lib/router.js";
 import { names, vms } from "../lib/stores.js";
 import { ask } from "../ui/dialog.js";
+import { toast } from "../ui/toast.js";
 
 /** Explains why creating a VM or a task can take long. */
 export const PULL_NOTICE = "If the image is not here yet, it is pulled first. That can take a few minutes.";
@@ -41,7 +42,7 @@ function vmFields() {
   return [
     ...machineFields({
       placeholder: "the image's init or entrypoint",
-      hint: "The VM stops when its command exits. Quotes group words; for pipes, use sh -c.",
+      hint: "The VM stops when it exits. Quotes group words; no shell is involved.",
     }),
     { name: "description", label: "Description", isAdvanced: true },
     { name: "diskBytes", label: "Disk", placeholder: "10G", parse: parseSize, ...half },
@@ -70,7 +71,9 @@ function vmFields() {
 /** @type {(vm: object) => void} Opens the page of a VM that the watch may not have reported yet. */
 export function openNewVM(vm) {
   if (vms.value && !vms.value.has(vm.metadata.id)) vms.value.set(vm.metadata.id, vm);
-  navigate(path`/vms/${vm.metadata.name}`);
+  // A user who has closed the dialog is doing something else by now.
+  if (document.querySelector("dialog[open]")) navigate(path`/vms/${vm.metadata.name}`);
+  else toast(`Created VM ${vm.metadata.name}`);
 }
 
 /** @type {import("../ui/actions.js").Action} */

@@ -43,7 +43,7 @@ function explanation(vm, operation, { nodes = [], image } = {}) {
     ...conditions.filter(({ type }) => type !== "Scheduled" || verdicts.length === 0)
       .map(({ type, state, message }) => `${type} is ${state}: ${message}`),
     verdicts.length > 0 && h("ul", verdicts),
-    isWaiting && "It starts when a node has room. Stop other VMs, or add or uncordon a node.",
+    isWaiting && "It starts when a node can take it. Stop other VMs, or add, label or uncordon a node.",
     lastError && `Last error: ${[lastError.message, ...(lastError.causes ?? [])].join(": ")}`,
     lastError?.remedy && `Hint: ${lastError.remedy}`,
     restarts > 0 && `Restarted ${plural(restarts, "time")} by the policy ${vm.spec.restart}.`);

@@ -38,7 +38,7 @@ export const vmsView = {
     const nodes = pollNodes(signal);
     return listPage(signal, {
       title: "VMs",
-      summary: "Filter by name, image, node, address or label.",
+      summary: "MicroVMs, each with a kernel of its own.",
       noun: ["VM"],
       sources: [vms, nodes],
       items: allVMs,
@@ -53,7 +53,7 @@ export const vmsView = {
       create: [createVM],
       actions: vmActions,
       note: () => !vms.isComplete && "Loading more VMs…",
-      empty: ["No VMs yet", "A VM boots from an image and has a kernel of its own.", "covey run -d --name web debian"],
+      empty: ["No VMs yet", "A VM boots from an image, such as debian or busybox.", "covey run -d --name web debian"],
     });
   },
 };
