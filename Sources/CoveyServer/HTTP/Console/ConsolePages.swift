@@ -13,10 +13,8 @@ enum ConsolePages {
     private static let types = [
         "html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml",
     ]
-    /// Where Debian's libjs-xterm puts its files, in its various versions.
-    private static let xterm = [
-        "xterm/xterm.js": ["xterm.js", "lib/xterm.js"], "xterm/xterm.css": ["xterm.css", "css/xterm.css"],
-    ]
+    /// From Debian's libjs-xterm.
+    private static let xtermStyle = "/usr/share/javascript/xterm/xterm.css"
 
     /// Any path outside `/console` is a view of the one page.
     static func send(_ path: [String], _ exchange: HTTPExchange) async throws {
@@ -24,8 +22,8 @@ enum ConsolePages {
         guard let type = name.split(separator: ".").last.flatMap({ types[String($0)] }), let body = try await read(name)
         else {
             throw Problem(
-                .notFound, "there is no such file", remedy: xterm[name] == nil ? nil : "install libjs-xterm",
-                code: .notFound)
+                .notFound, "there is no such file",
+                remedy: name.hasPrefix("xterm/") ? "install libjs-xterm and node-xterm" : nil, code: .notFound)
         }
         var headers: HTTPFields = [.contentSecurityPolicy: policy, .cacheControl: "no-cache"]
         for (name, value) in ["Referrer-Policy": "no-referrer", "Cross-Origin-Opener-Policy": "same-origin"] {
@@ -35,8 +33,11 @@ enum ConsolePages {
     }
 
     private static func read(_ name: String) async throws -> ByteBuffer? {
-        if let candidates = xterm[name]?.map({ "/usr/share/javascript/xterm/\($0)" }) {
-            return try await BlockingPool().run { try candidates.first(where: fileExists).map { try readFile($0) } }
+        if name == "xterm/xterm.js" {
+            return try await BlockingPool().run { try XtermScript.read() }.map { ByteBuffer(bytes: $0) }
+        }
+        if name == "xterm/xterm.css" {
+            return try await BlockingPool().run { fileExists(xtermStyle) ? try readFile(xtermStyle) : nil }
                 .map { ByteBuffer(bytes: $0) }
         }
         // The table and its strings are constants of the program, and it ends with an entry without a name.
