@@ -40,6 +40,7 @@ struct AvailabilityTests {
         }
         try await heard("one\n")
         try await a.succeed("vm", "migrate", "db", "--to", "c", "--mode", "suspend")
+        try await drainInBrowser(cluster)
         try await a.succeed("vm", "migrate", "db", "--to", "b", "--mode", "live")
         let drain = try await a.run("node", "drain", "b")
         #expect(
@@ -52,6 +53,15 @@ struct AvailabilityTests {
                 "memory", "root", "volume",
             ])
         #expect(try await !b.run("doctor", "--leaks").text.contains("failover or migration"))
+    }
+
+    /// Moves db from c to a.
+    private func drainInBrowser(_ cluster: LocalCluster) async throws {
+        let outcome = try await runProgram(
+            "\(Programs.checkout)/scripts/local-cluster",
+            ["in", cluster.directory, "a"] + WebConsoleTests.command("drain.py"),
+            environment: cluster.a.environment.merging(["COVEY": cluster.programs.covey]) { $1 }, limit: .seconds(400))
+        try #require(outcome.code == 0, "\(outcome.error)")
     }
 
     /// The daemon stands still, so only the guard can kill the VM.

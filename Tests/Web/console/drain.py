@@ -1,0 +1,28 @@
+"""The console of a cluster with the voters a, b and c, in which the VM db runs on c. It is moved to a."""
+
+import unittest
+
+from browser import BrowserTest
+from playwright.sync_api import expect
+
+
+class Drain(BrowserTest):
+    def test_a_node_is_drained(self) -> None:
+        console = self.logged_in()
+        expect(console.main).to_contain_text("3 of 3 voters")
+        console.go("Nodes")
+        console.choose("b", "Cordon")
+        expect(console.row("b")).to_contain_text("cordoned")
+        console.choose("c", "Drain")
+        console.submit()
+        expect(console.card("Drain").locator(".notice:not(.busy)")).to_be_visible()
+        self.assertRegex(console.card("Drain").inner_text(), r"(?s)The node is drained.*db\s+default\s+moved\s+to a")
+        expect(console.main).to_contain_text("This tenant has no VMs on this node")
+        console.go("Nodes")
+        for node in ("b", "c"):
+            console.choose(node, "Uncordon")
+            expect(console.row(node)).not_to_contain_text("cordoned")
+
+
+if __name__ == "__main__":
+    unittest.main()

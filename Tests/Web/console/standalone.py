@@ -1,0 +1,242 @@
+"""The console of one daemon that has a kernel and networks.
+
+A test asks for the daemon to be stopped or started by creating the file `stop` or `start` in COVEY_TEST_REQUESTS.
+"""
+
+import os
+import re
+import shlex
+import unittest
+from pathlib import Path
+
+from browser import BrowserTest, Console, covey, covey_json, eventually, login_url
+from playwright.sync_api import expect
+from slow_registry import SlowRegistry
+
+MARKUP = "\"'><img src=x onerror=alert(1) class=injected><b class=injected>"
+WORKLOAD_VIEWS = ["Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Events", "Quotas"]
+
+
+class Standalone(BrowserTest):
+    def create_stopped_vm(self, name: str, *options: str) -> None:
+        covey("vm", "create", "--name", name, "--no-start", *options, "busybox")
+        self.addCleanup(covey, "rm", "--force", name, check=False)
+
+    def expect_text_only(self, console: Console, where=None, count: int = 1) -> None:
+        expect(where or console.main).to_contain_text(
+            re.compile(f"(?:{re.escape(MARKUP[2:])}.*){{{count}}}", re.DOTALL)
+        )
+        expect(console.page.locator(".injected")).to_have_count(0)
+
+    def expect_views(self, console: Console, titles: list[str]) -> None:
+        links = console.page.get_by_role("navigation", name="Main").get_by_role("link")
+        self.assertCountEqual(links.all_inner_texts(), titles)
+        for title in titles:
+            console.go(title)
+            expect(console.main.locator(".card").first).to_be_visible()
+            expect(console.main.locator(".loading")).to_have_count(0)
+            self.assertEqual(console.main.locator(".notice.bad").all_inner_texts(), [], title)
+
+    def test_a_login_url_works_once(self) -> None:
+        url = login_url()
+        console = self.open()
+        console.log_in(url)
+        self.assertNotIn("#", console.page.url)
+        self.assertEqual(console.page.evaluate("document.cookie"), "")
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
+        console.page.reload()
+        expect(console.heading).to_have_text("Audit log")
+
+        latecomer = self.open()
+        latecomer.page.goto(url)
+        expect(latecomer.page.get_by_role("alert")).to_contain_text("has been used")
+        latecomer.allow_errors("status of 401")
+
+        # A request may be under way when the session ends.
+        console.allow_errors("status of 401")
+        console.page.get_by_role("button", name="Log out").click()
+        expect(console.heading).to_have_text("Log in to Covey")
+        console.load("/vms")
+        expect(console.heading).to_have_text("Log in to Covey")
+
+    def test_a_vm_is_created_used_forked_and_deleted(self) -> None:
+        console = self.logged_in()
+        page = console.page
+        console.go("VMs")
+        expect(console.main).to_contain_text("No VMs yet")
+        page.evaluate("window.wasNotReloaded = true")
+        console.press("Create VM")
+        self.addCleanup(covey, "rm", "--force", "web", "web-1", check=False)
+        script = 'echo "$NOTE"; nc -ll -p 80 -e true & touch /typed; tail -f /typed'
+        console.submit(
+            {
+                "Name": "web",
+                "Image": "busybox",
+                "Command": shlex.join(["sh", "-c", script, MARKUP]),
+                "Environment": f"NOTE={MARKUP}",
+                "Labels": f"note={MARKUP}",
+                "Description": MARKUP,
+                "Published ports": "8080:80",
+            }
+        )
+        expect(console.state).to_have_text("running")
+        self.expect_text_only(console, console.card("Details"), count=3)
+        expect(console.card("Boot timeline")).to_contain_text("agent")
+        expect(console.card("Usage").get_by_role("img", name="CPU")).to_be_visible()
+
+        # The terminal may be a canvas, so the command reports through the VM's log.
+        console.tab("Terminal")
+        expect(console.main).to_contain_text("Connected.")
+        page.keyboard.type('echo "$NOTE"; echo "sum $((6 * 7)) on $TERM, $(stty size)" >> /typed; exit 3\n')
+        expect(console.main).to_contain_text("The shell exited with code 3.")
+        expect(page.locator(".injected")).to_have_count(0)
+        console.press("New shell")
+        expect(console.main).to_contain_text("Connected.")
+        console.tab("Logs")
+        expect(page.get_by_role("log")).to_contain_text(re.compile(r"sum 42 on xterm-256color, \d\d \d\d\d"))
+        self.expect_text_only(console, page.get_by_role("log"))
+        eventually("leaving the tab has ended the shell", lambda: "/bin/sh" not in covey("exec", "ls", "web"))
+        console.tab("Ports")
+        expect(console.card("Published")).to_contain_text("127.0.0.1:8080")
+        expect(console.card("Listening in the VM")).to_contain_text("80")
+        console.tab("JSON")
+        self.expect_text_only(console, count=4)
+
+        console.go("VMs")
+        self.expect_text_only(console)
+        console.choose("web", "Fork")
+        console.submit()
+        expect(console.row("web-1")).to_contain_text("running")
+        console.row("web-1").get_by_role("link", name="web-1").click()
+        expect(console.card("Fork tree").get_by_role("link", name="web", exact=True)).to_be_visible()
+
+        console.press("Delete")
+        page.keyboard.press("Enter")
+        expect(console.dialog).to_have_count(0)
+        self.assertEqual(len(covey_json("ps")["items"]), 2)
+        # The page may ask for the VM's usage just as it is deleted.
+        console.allow_errors("/v1/stats?")
+        console.press("Delete")
+        console.submit()
+        expect(console.heading).to_have_text("VMs")
+        console.choose("web", "Delete")
+        console.submit()
+        expect(console.main).to_contain_text("No VMs yet")
+        self.assertTrue(page.evaluate("window.wasNotReloaded"))
+
+    def test_a_viewer_changes_nothing(self) -> None:
+        self.create_stopped_vm("seen")
+        console = self.logged_in("--role", "viewer", "--tenant", "default")
+        self.expect_views(console, WORKLOAD_VIEWS)
+        console.go("VMs")
+        expect(console.row("seen")).to_contain_text("stopped")
+        expect(console.main.locator(".page-header button, button.more")).to_have_count(0)
+        console.row("seen").get_by_role("link").click()
+        expect(console.main).to_contain_text("it has not been started yet")
+        expect(console.main.get_by_role("button")).to_have_count(0)
+        expect(console.main.locator(".tabs a")).to_have_text(["Summary", "Ports", "Events", "JSON"])
+        console.load("/vms/seen/terminal")
+        expect(console.main).to_contain_text("This tab is not available")
+        console.load("/audit")
+        expect(console.main).to_contain_text("Your role does not allow this")
+
+    def test_a_task_shows_its_attempts(self) -> None:
+        console = self.logged_in()
+        console.go("Tasks")
+        console.press("Submit task")
+        command = shlex.join(["sh", "-c", 'echo "$0" >&2; exit 7', MARKUP])
+        console.submit({"Name": "job", "Image": "busybox", "Command": command, "Labels": f"note={MARKUP}"})
+        expect(console.state).to_have_text("failed")
+        expect(console.row("1").get_by_role("cell").nth(2)).to_have_text("7")
+        self.expect_text_only(console, console.card("Details"), count=2)
+        self.expect_text_only(console, console.page.get_by_role("log"))
+        console.go("Tasks")
+        self.expect_text_only(console)
+        console.choose("job", "Delete")
+        console.submit()
+        expect(console.main).to_contain_text("No tasks yet")
+
+    def test_a_pull_shows_its_progress(self) -> None:
+        registry = SlowRegistry()
+        self.addCleanup(registry.close)
+        console = self.logged_in()
+        console.go("Images")
+        console.press("Pull image")
+        console.submit({"Reference": registry.reference, "Name": "app", "Allow a registry without TLS": True})
+        expect(console.row("app")).to_contain_text("of 32 MiB")
+        registry.release.set()
+        expect(console.row("app")).to_contain_text("ready")
+        console.choose("app", "Delete")
+        console.submit()
+        expect(console.row("app")).to_have_count(0)
+
+    def test_markup_in_urls_and_errors_stays_text(self) -> None:
+        console = self.logged_in()
+        console.load("/vms/" + console.page.evaluate("encodeURIComponent", MARKUP))
+        self.expect_text_only(console, count=2)
+        console.go("Volumes")
+        console.press("Create volume")
+        console.fill({"Name": MARKUP, "Size": "1G"})
+        console.page.keyboard.press("Enter")
+        self.expect_text_only(console, console.dialog.get_by_role("alert"))
+        console.allow_errors("status of 400")
+
+    def test_a_token_logs_in_until_it_is_revoked(self) -> None:
+        admin = self.logged_in()
+        admin.go("Tokens")
+        admin.press("Create token")
+        admin.submit({"Name": "ci"})
+        secret = admin.dialog.locator(".secret").inner_text()
+        admin.page.keyboard.press("Escape")
+
+        user = self.open()
+        user.page.goto(admin.page.url.replace("/tokens", "/volumes"))
+        user.page.get_by_label("API token").fill(secret)
+        user.page.keyboard.press("Enter")
+        expect(user.heading).to_have_text("Volumes")
+        admin.choose("ci", "Revoke")
+        admin.submit()
+        expect(user.page.get_by_role("alert")).to_contain_text("expired or was revoked")
+        user.allow_errors("status of 401")
+
+    def test_the_keyboard_keeps_its_place_through_updates(self) -> None:
+        self.create_stopped_vm("second", "--label", "tier=db")
+        console = self.logged_in()
+        page = console.page
+        page.keyboard.type("gv")
+        expect(console.row("second")).to_be_visible()
+        page.keyboard.type("/tier=db")
+        expect(page).to_have_url(re.compile(r"/vms\?q=tier%3Ddb$"))
+        menu_button = page.get_by_role("button", name="Actions for second")
+        menu_button.focus()
+        self.create_stopped_vm("other")
+        self.create_stopped_vm("first", "--label", "tier=db")
+        expect(console.main.locator("td:first-child")).to_have_text(["first", "second"])
+        expect(menu_button).to_be_focused()
+        for key in ("Enter", "Escape", "Enter", "End", "Enter"):
+            page.keyboard.press(key)
+        expect(console.dialog).to_contain_text("Delete VM second?")
+        page.keyboard.press("Escape")
+        expect(menu_button).to_be_focused()
+
+    def test_the_page_recovers_from_a_daemon_restart(self) -> None:
+        requests = Path(os.environ["COVEY_TEST_REQUESTS"])
+        console = self.logged_in()
+        console.go("VMs")
+        expect(console.main).to_contain_text("No VMs yet")
+        console.page.evaluate("window.wasNotReloaded = true")
+        banner = console.page.locator(".banner")
+        (requests / "stop").touch()
+        try:
+            expect(banner).to_contain_text("Reconnecting")
+        finally:
+            (requests / "start").touch()
+        expect(banner).to_have_count(0)
+        self.create_stopped_vm("after")
+        expect(console.row("after")).to_be_visible()
+        self.assertTrue(console.page.evaluate("window.wasNotReloaded"))
+        console.allow_errors("Failed to load resource")
+
+
+if __name__ == "__main__":
+    unittest.main()
