@@ -299,6 +299,7 @@ let beside: [Target] = [
         [
             "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyStore", "CoveyNetwork", "CoveyModel", "CoveySystem",
             "CoveyTesting", "CoveyPKI", grpcCore, grpcInProcess, grpcPosix, grpcProtobuf, protobuf, logging,
+            "CoveyNode", "CoveyControl", subprocess,
         ]),
     tests(
         "CoveyCLITests",
@@ -320,6 +321,7 @@ let benchmarks: [Target] = [
             "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
             "CoveyStore", "CoveyControl", "CoveyScheduler",
             "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging, protobuf,
+            grpcProtobuf, asyncHTTPClient, nioCore, nioHTTP1, nioSSL,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)
 ]
 
