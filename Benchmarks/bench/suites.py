@@ -14,6 +14,7 @@ from .copies import copy, copy_files
 from .daemon import Daemon
 from .figures import alone, against
 from .forks import fork_many, forks, snapshot_pause, starts
+from .http_api import http
 from .migration import migration, replication
 from .names import names
 from .networks import network
@@ -303,6 +304,7 @@ SUITES = {
     "forwarding": (forwarding, False, False),
     "access": (access, False, False),
     "flood": (flood, False, False),
+    "http": (http, False, True),
     "failover": (failover, False, False),
     "migration": (migration, False, False),
     "replication": (replication, False, False),

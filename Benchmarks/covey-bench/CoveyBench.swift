@@ -60,6 +60,10 @@ enum CoveyBench {
                     RemoteCalls(socket: arguments[3], port: try number(arguments[4]), tenant: "a")
                 )
                 answer = try await ours.compare(with: other, rounds: try number(arguments[5]))
+            case ("http", 4):
+                let grpc = RemoteCalls(socket: arguments[1], port: try number(arguments[2]), tenant: "default")
+                answer = try await HTTPCalls(grpc: grpc, port: try number(arguments[3]))
+                    .costs(rounds: try number(arguments[4]))
             case ("remote", 5):
                 let calls = RemoteCalls(socket: arguments[2], port: try number(arguments[3]), tenant: arguments[4])
                 let count = try number(arguments[5])
@@ -75,7 +79,7 @@ enum CoveyBench {
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
                         | task-rate FOLDER QUEUED agent|none | steady-writes ours|bare ADDRESS SECONDS \
-                        | compare-reads SOCKET PORT SOCKET PORT ROUNDS \
+                        | compare-reads SOCKET PORT SOCKET PORT ROUNDS | http SOCKET PORT HTTP-PORT ROUNDS \
                         | remote costs|latencies|flood SOCKET PORT TENANT COUNT
                         """)
             }

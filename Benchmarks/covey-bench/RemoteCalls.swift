@@ -91,7 +91,7 @@ struct RemoteCalls {
         _ = try await Covey_V1_VirtualMachines.Client(wrapping: client).get(.with { $0.name = "vm" }, metadata: token)
     }
 
-    private func connect<T: Sendable>(_ body: (Client, GRPCCore.Metadata) async throws -> T) async throws -> T {
+    func connect<T: Sendable>(_ body: (Client, GRPCCore.Metadata) async throws -> T) async throws -> T {
         let (ca, token) = try await CoveyClient.connect(to: DaemonEndpoint(socket: socket), tenant: tenant) { client in
             let ca = try await client.access.authority().certificate
             let token = try await client.access.createToken(CoveyClient.requestID(), role: "operator")

@@ -1,0 +1,111 @@
+"""The HTTP API: what a call costs against gRPC, and whether a page of a list depends on the list's length."""
+
+import contextlib
+import json
+import os
+import statistics
+import subprocess
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
+from socket import create_server
+from typing import Any
+from unittest import mock
+
+from .daemon import Daemon
+from .figures import Figure, against
+from .stores import milliseconds
+
+UNLIMITED = {f"COVEY_API_LIMITS_{kind}": "100000" for kind in ("READS", "WRITES")}
+PAGE = 100
+
+
+@contextlib.contextmanager
+def namespace() -> Iterator[int]:
+    """The pid of a process whose network has only loopback."""
+    script = "ip link set lo up && echo && exec cat"
+    with subprocess.Popen(
+        ["unshare", "--net", "sh", "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as holder:
+        if not holder.stdout or not holder.stdout.readline():
+            raise SystemExit("error: cannot create a network namespace")
+        yield holder.pid
+
+
+def calls(rounds: int, programs: str) -> list[Figure]:
+    # HTTP has TLS only on an address that is not loopback, and the namespace keeps that address private.
+    listen = {"COVEY_API_LISTEN": "0.0.0.0:7443", "COVEY_HTTP_LISTEN": "0.0.0.0:7480"}
+    with namespace() as pid, mock.patch.dict(os.environ, listen | UNLIMITED), Daemon(programs, namespace=pid) as daemon:
+        daemon.run("tenant", "set", "default", "--allow", "none")
+        daemon.run("vm", "create", "--name", "vm", "--no-start", "busybox")
+        command = [*daemon.enter, f"{programs}/covey-bench", "http", daemon.socket, "7443", "7480", str(rounds)]
+        cost = {name: milliseconds(times) for name, times in json.loads(subprocess.check_output(command)).items()}
+    return [
+        against(f"http-{kind}", cost[f"http-{kind}"], cost[f"grpc-{kind}"], "ms", "gRPC", goal="1.3")
+        for kind in ("read", "write")
+    ]
+
+
+class Client:
+    """One kept-alive connection."""
+
+    def __init__(self, port: int, token: str) -> None:
+        self.connection = HTTPConnection("127.0.0.1", port, timeout=120)
+        self.headers = {"Authorization": f"Bearer {token}"}
+
+    def call(self, method: str, path: str, body: Any = None) -> bytes:
+        self.connection.request(method, f"/v1/{path}", body and json.dumps(body).encode(), self.headers)
+        response = self.connection.getresponse()
+        content = response.read()
+        if response.status != 200:
+            raise SystemExit(f"error: {method} {path}: {content.decode()}")
+        return content
+
+    def first_page(self) -> float:
+        start = time.perf_counter()
+        content = self.call("GET", f"vms?pageSize={PAGE}")
+        taken = time.perf_counter() - start
+        if len(json.loads(content)["items"]) != PAGE:
+            raise SystemExit("error: the first page is not full")
+        return taken
+
+
+@contextlib.contextmanager
+def with_vms(programs: str, count: int) -> Iterator[Client]:
+    """A daemon with so many VMs that were never started."""
+    with create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    with mock.patch.dict(os.environ, UNLIMITED, COVEY_HTTP_LISTEN=f"127.0.0.1:{port}"), Daemon(programs) as daemon:
+        token = daemon.run("token", "create", "bench", "--role", "operator").strip()
+
+        def create(number: int) -> None:
+            client = Client(port, token)
+            with contextlib.closing(client.connection):
+                client.call("POST", "vms?wait", {"name": f"vm{number:04}", "image": "busybox", "noStart": True})
+
+        try:
+            with ThreadPoolExecutor(8) as pool:
+                list(pool.map(create, range(count)))
+            yield Client(port, token)
+        finally:
+            # None of the VMs runs, so removing the daemon's directory removes them, and much sooner than the API.
+            daemon.process.terminate()
+            daemon.process.wait()
+
+
+def first_page(rounds: int, programs: str) -> Figure:
+    medians: dict[int, list[float]] = {500: [], 5000: []}
+    with with_vms(programs, 5000) as many, with_vms(programs, 500) as few:
+        for _ in range(rounds):
+            pairs = [(few.first_page(), many.first_page()) for _ in range(50)]
+            for count, times in zip(medians, zip(*pairs, strict=True), strict=True):
+                medians[count].append(statistics.median(times) * 1000)
+    figure: Figure = against("http-list-5000", medians[5000], medians[500], "ms", "500 VMs", goal="1")
+    return figure
+
+
+def http(_: None, rounds: int, programs: str) -> list[Figure]:
+    """A read and a write of a VM with a token, over one TLS connection. Reference: the same calls over gRPC.
+    list: the first 100 of 5,000 VMs. Reference: the first 100 of 500."""
+    return [*calls(rounds, programs), first_page(rounds, programs)]
