@@ -55,7 +55,9 @@ struct RealSoftwareTests {
         try await eventually("nginx answers", within: .seconds(90)) {
             try await fixture.network.run("curl -s -m 5 --noproxy '*' 127.0.0.1:8080/?seen").text.contains("nginx")
         }
+        try await WebAPITests.run("dial_nginx.py", on: host)
         let log = try await finish("web")
+        #expect(log.contains("\"GET /?dialled HTTP/1.1\" 200"))
         #expect(log.contains("\"GET /?seen HTTP/1.1\" 200") && log.contains("gracefully shutting down"))
         #expect(log.contains("(SIGQUIT)") && !log.contains("(SIGTERM)"))
     }
