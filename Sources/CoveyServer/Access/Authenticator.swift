@@ -33,6 +33,8 @@ enum Credential: Sendable {
 
 /// Finds out who is at the other end of a TCP connection.
 package final class Authenticator: Sendable {
+    /// What its errors are about. A registry that refuses a password has the same error code.
+    static let subject = ResourceReference("credential", "api")
     /// How long a verified JWT is not verified again.
     private static let jwtMemory = Duration.seconds(60)
 
@@ -63,10 +65,15 @@ package final class Authenticator: Sendable {
             let credential = try Credential(authorization: authorization, certificate)
             let caller = try await caller(credential, isThorough: !limiter.isLockedOut(address))
             guard let credential else { return (caller, nil) }
-            return (caller, { try await self.confirm(caller, credential) })
+            let confirm: MessageGate.Confirmation = {
+                do { try await self.confirm(caller, credential) } catch let error as CoveyError
+                    where error.code == .unauthenticated
+                { throw error.about(Self.subject) }
+            }
+            return (caller, confirm)
         } catch let error as CoveyError where error.code == .unauthenticated {
             try limiter.noteFailure(from: address)
-            throw error
+            throw error.about(Self.subject)
         }
     }
 

@@ -110,7 +110,7 @@ struct EveryMethodTests {
                 endpoint.route.method.rawValue, "/v1/\(path)?" + query.map { "\($0)=\($1)" }.joined(separator: "&"),
                 headers: endpoint.route.form == .socket ? RawHTTP.handshake : [],
                 body: rpc.method == "CreateLoginURL" ? #"{"token":"x"}"# : "")
-            let isRefused = status == 403 || status == 401 && method.name != "CheckLogin"
+            let isRefused = status == 403 || status == 401
             #expect(Self.allows(role, method) ? !isRefused : status == refusal, "\(role): \(path): \(status)")
         }
     }

@@ -54,7 +54,7 @@ extension CoveyError {
         case .notFound: .notFound
         case .conflict, .cancelled: .conflict
         case .denied: .forbidden
-        case .unauthenticated: .unauthorized
+        case .unauthenticated: resource == Authenticator.subject ? .unauthorized : .unprocessableContent
         // Clients repeat a 429 by themselves, which is no help against a quota or a full disk.
         case .exhausted: retryable ? .tooManyRequests : .conflict
         case .unsupported, .failure: .unprocessableContent

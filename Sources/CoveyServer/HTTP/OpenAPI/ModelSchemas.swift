@@ -7,7 +7,7 @@ final class ModelSchemas {
     /// Types that read one string accept one of these.
     private static let texts = [
         "", "2030-01-31T12:00:00Z", "01890000-0000-7000-8000-000000000000", "0badcafe", "10.0.0.0/24", "10.0.0.1",
-        "fd00::/64", "fd00::1", "02:00:00:00:00:01", "never", "open", "true", "pending", "1:1", "a",
+        "fd00::/64", "fd00::1", "02:00:00:00:00:01", "never", "open", "true", "pending", "agent", "1:1", "a",
         "sha256:" + String(repeating: "0", count: 64),
     ]
 
@@ -20,7 +20,8 @@ final class ModelSchemas {
 
     fileprivate func examine<T: Decodable>(_ type: T.Type) -> (schema: PrintedValue, value: T?) {
         switch type {
-        case is String.Type: return (["type": "string"], "0" as? T)
+        // It is also octal, and base64.
+        case is String.Type: return (["type": "string"], "0000" as? T)
         case is Bool.Type: return (["type": "boolean"], false as? T)
         case is Double.Type: return (["type": "number"], 1.0 as? T)
         case let integer as any BinaryInteger.Type: return (["type": "integer"], integer.init(1) as? T)

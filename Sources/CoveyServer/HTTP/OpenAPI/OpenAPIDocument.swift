@@ -93,7 +93,7 @@ final class OpenAPIDocument: Sendable {
 
     private func response(_ endpoint: Endpoint, _ schemas: MessageSchemas) -> PrintedValue {
         var schema: PrintedValue { schemas.reference(to: endpoint.response, .response) }
-        var events: PrintedValue { ["schema": ["type": "string"], "x-event-data": schema] }
+        var events: PrintedValue { ["x-event-data": schema] }
         let eventText = "Server-sent events. The last is of type end, or of type error with a Problem."
         switch endpoint.route.form {
         case .json, .command, .upload, .fileUpload:
