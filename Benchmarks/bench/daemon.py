@@ -10,8 +10,21 @@ import tempfile
 import time
 
 
+def first_byte(command, environment):
+    """Seconds from the start of a process to the first byte of its output."""
+    start = time.monotonic()
+    process = subprocess.Popen(
+        command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    seen = process.stdout.read(1)
+    taken = time.monotonic() - start
+    _, errors = process.communicate(timeout=60)
+    if not seen or process.returncode != 0:
+        raise SystemExit(f"error: {' '.join(command)}: {errors.decode().strip()[-500:]}")
+    return taken
+
+
 class Daemon:
-    def __init__(self, programs, place="/tmp", namespace=None):
+    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0):
         """`namespace` is the pid of a process whose network the daemon gets; without one, machines have none."""
         self.enter = ["nsenter", f"--net=/proc/{namespace}/ns/net", "--"] if namespace else []
         self.covey = f"{programs}/covey"
@@ -19,6 +32,7 @@ class Daemon:
         self.root = f"{self.folder}/r"
         self.socket = f"{self.root}/covey.sock"
         self.environment = {**os.environ, "COVEY_HOST": f"unix:{self.socket}"}
+        self.boot_templates = boot_templates
         self.process = None
 
     def __enter__(self):
@@ -27,6 +41,7 @@ class Daemon:
             os.mkdir(self.root)
             with open(f"{self.root}/config.yaml", "w", encoding="utf-8") as file:
                 file.write(f"network:\n  mode: {'auto' if self.enter else 'off'}\n")
+                file.write(f"machine:\n  boot-templates: {self.boot_templates}\n")
             self.process = subprocess.Popen(
                 [*self.enter, self.covey, "daemon", "--root", self.root], stdout=log, stderr=log, stdin=subprocess.DEVNULL,
                 start_new_session=True)

@@ -11,7 +11,7 @@ import time
 from .access import access, flood
 from .cluster import failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
-from .daemon import Daemon
+from .daemon import Daemon, first_byte
 from .figures import alone, against
 from .forks import fork_many, forks, snapshot_pause, starts
 from .http_api import http
@@ -22,19 +22,7 @@ from .rawqemu import RawQEMU
 from .ssh import exec_ssh
 from .stores import leader_kill, store, watch_fanout
 from .tasks import metrics, task_rate, task_run
-
-
-def first_byte(command, environment):
-    """Seconds from the start of a process to the first byte of its output."""
-    start = time.monotonic()
-    process = subprocess.Popen(
-        command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    seen = process.stdout.read(1)
-    taken = time.monotonic() - start
-    _, errors = process.communicate(timeout=60)
-    if not seen or process.returncode != 0:
-        raise SystemExit(f"error: {' '.join(command)}: {errors.decode().strip()[-500:]}")
-    return taken
+from .templates import templates
 
 
 def whole(command, environment, limit=60):
@@ -280,6 +268,7 @@ def pull(daemon, rounds, programs):
 # Name, function, whether it needs a daemon, whether it needs covey-bench.
 SUITES = {
     "cold-run": (cold_run, True, False),
+    "templates": (templates, False, False),
     "boot-timeline": (boot_timeline, True, False),
     "exec-rate": (exec_rate, True, True),
     "exec-ssh": (exec_ssh, True, False),

@@ -63,6 +63,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var guestProxy: String?
     /// Additions to the kernel command line of every VM.
     package var guestKernelArguments: [String]
+    /// How many boot templates are kept.
+    package var bootTemplates: Int
     /// A PEM file of further authorities that machines trust; nil is none.
     package var guestCA: String?
     /// Where state is kept: an address that begins with `etcd://`, or `etcd` for a member of the root's own; nil is

@@ -60,6 +60,7 @@ package struct ResolvedConfiguration: Sendable {
             names: try reader.endpoint(.networkNames), resolvers: try reader.addresses(.networkResolvers),
             taps: try reader.number(.networkTaps, 0...256), guestProxy: try reader.text(.guestProxy),
             guestKernelArguments: try reader.kernelArguments(),
+            bootTemplates: try reader.number(.machineBootTemplates, 0...256),
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
@@ -367,6 +368,7 @@ private struct SettingReader {
         case .logFormat: "text"
         case .logLevel: "info"
         case .machineAccel: "auto"
+        case .machineBootTemplates: "8"
         case .machineCPUs: "1"
         case .machineMemory: "256M"
         case .networkMode: "auto"

@@ -33,7 +33,7 @@ struct LaunchFiles: Sendable {
             try Self.checkFormat(file.raw, disk)
             pass(file, number.file)
         }
-        for (interface, number) in zip(plan.interfaces, numbers.interfaces) {
+        for (interface, number) in zip(plan.interfaces, numbers.interfaces) where interface != .unplugged {
             pass(try openTap(interface.tap), number)
         }
         for (share, number) in zip(plan.shares, numbers.shares) {

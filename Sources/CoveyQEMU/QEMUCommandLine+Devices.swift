@@ -149,7 +149,9 @@ extension QEMUCommandLine {
         zip(plan.interfaces, numbers.interfaces).enumerated().flatMap { index, pair in
             let (interface, number) = pair
             return [
-                "-netdev", "tap,id=net\(index),fd=\(number),vhost=off",
+                "-netdev",
+                interface == .unplugged
+                    ? "hubport,id=net\(index),hubid=\(index)" : "tap,id=net\(index),fd=\(number),vhost=off",
                 "-device",
                 "virtio-net-device,netdev=net\(index),mac=\(interface.mac),host_mtu=\(interface.mtu)",
             ]

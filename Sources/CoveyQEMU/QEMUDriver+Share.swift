@@ -34,3 +34,5 @@ extension SharedDescriptor {
         try check("fchmod", name) { fchmod(raw, 0o666) }
     }
 }
+
+extension QEMUDriver: BootTemplateVMMDriver {}

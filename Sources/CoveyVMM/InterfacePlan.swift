@@ -2,6 +2,9 @@ package import CoveyModel
 
 /// A network interface as a VMM is to have it.
 package struct InterfacePlan: Hashable, Sendable {
+    /// An interface that leads nowhere.
+    package static let unplugged = InterfacePlan(tap: "", mac: MACAddress(bits: 0x0200_0000_0001), mtu: 1500)
+
     /// The host's tap, by name; it exists, and ``LaunchPlan/user`` owns it.
     package var tap: String
     /// The guest's address on it.

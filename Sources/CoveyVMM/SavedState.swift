@@ -73,3 +73,8 @@ package protocol SharingVMMDriver: VMMDriver {
         of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor?
 }
+
+/// A driver that can restore a saved guest with other disks and taps than it had, given as many of each.
+///
+/// Its VMMs are ``SavingVMM``s with a ``MachineHandle/consoleInput``, and it takes ``InterfacePlan/unplugged``.
+package protocol BootTemplateVMMDriver: VMMDriver {}

@@ -117,6 +117,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.guestAuthorities = configuration.guestCA
         settings.node.proxy = configuration.guestProxy
         settings.node.kernelArguments = configuration.guestKernelArguments
+        settings.node.bootTemplates = configuration.bootTemplates
         settings.registries = RegistrySettings(
             plainHTTP: configuration.registryPlainHTTP, mirrors: configuration.registryMirrors,
             authorities: configuration.registryAuthorities.map { [$0] } ?? [])

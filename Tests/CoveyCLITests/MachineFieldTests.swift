@@ -67,7 +67,8 @@ import Testing
         #expect(try StackPlan(exported, there: existing).isDone)
 
         let step = try StackPlan(declared, there: [created(plain)], .init(replaces: true)).steps[0]
-        let expected: StackStep.Action = name == "noStart" ? .keep : field.key.isFixed ? .replace : .change
+        let expected: StackStep.Action =
+            ["noStart", "cold"].contains(name) ? .keep : field.key.isFixed ? .replace : .change
         #expect(step.action == expected)
         if name == "protected" {
             #expect(step.machineChange.protected == true)

@@ -308,6 +308,7 @@ import Testing
         request.ready = .agent
         request.stopTimeout = .milliseconds(1500)
         request.noStart = true
+        request.cold = true
         request.description = "x"
         request.protected = true
         request.health = HealthCheck(Probe(.exec(["a"]), failures: 7), action: .restart)

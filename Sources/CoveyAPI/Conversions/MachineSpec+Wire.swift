@@ -155,6 +155,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
             stopTimeout = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds)
         }
         noStart = model.noStart
+        cold = model.cold
         if let description = model.description { description_p = description }
         protected = model.protected
         if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
@@ -208,6 +209,7 @@ extension MachineRequest {
             stopTimeout = .milliseconds(try message.stopTimeout.milliseconds("stop_timeout"))
         }
         noStart = message.noStart
+        cold = message.cold
         if message.hasDescription_p { description = message.description_p }
         protected = message.protected
         if message.hasHealth { health = try HealthCheck(message.health, "health") }

@@ -2349,6 +2349,12 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `imageHealth`. Subsequent reads from it will return its default value.
   package mutating func clearImageHealth() {_uniqueStorage()._imageHealth = nil}
 
+  /// Boots the kernel instead of restoring a boot template.
+  package var cold: Bool {
+    get {_storage._cold}
+    set {_uniqueStorage()._cold = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2525,7 +2531,7 @@ package nonisolated struct Covey_V1_StartVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// Boots from disk and discards saved memory.
+  /// Boots the kernel: discards saved memory, and uses no boot template.
   package var cold: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -5901,7 +5907,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -5945,6 +5951,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _runtime: Covey_V1_RuntimeOptions? = nil
     var _placement: Covey_V1_Placement? = nil
     var _imageHealth: Covey_V1_HealthChange? = nil
+    var _cold: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5996,6 +6003,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _runtime = source._runtime
       _placement = source._placement
       _imageHealth = source._imageHealth
+      _cold = source._cold
     }
   }
 
@@ -6055,6 +6063,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
         case 321: try { try decoder.decodeSingularMessageField(value: &_storage._imageHealth) }()
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
+        case 500: try { try decoder.decodeSingularBoolField(value: &_storage._cold) }()
         default: break
         }
       }
@@ -6190,6 +6199,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       try { if let v = _storage._placement {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
       } }()
+      if _storage._cold != false {
+        try visitor.visitSingularBoolField(value: _storage._cold, fieldNumber: 500)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6240,6 +6252,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._runtime != rhs_storage._runtime {return false}
         if _storage._placement != rhs_storage._placement {return false}
         if _storage._imageHealth != rhs_storage._imageHealth {return false}
+        if _storage._cold != rhs_storage._cold {return false}
         return true
       }
       if !storagesAreEqual {return false}

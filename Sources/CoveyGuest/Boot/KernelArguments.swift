@@ -9,6 +9,8 @@ struct KernelArguments: Hashable, Sendable {
     private(set) var isRootReadOnly = false
     /// Whether a reset is the one end that the VMM knows, and Ctrl-Alt-Del its power button: `covey.end=reset`.
     private(set) var endsByReset = false
+    /// Whether this boot becomes a boot template: `covey.template=1`.
+    private(set) var isTemplate = false
     /// The serials of the disks from the first on, where the VMM gives them none of ours: `covey.disks=A,B`.
     private(set) var disks: [String] = []
 
@@ -20,6 +22,7 @@ struct KernelArguments: Hashable, Sendable {
             switch halves[0] {
             case "covey.root": isRootReadOnly = halves[1] == "ro"
             case "covey.end": endsByReset = halves[1] == "reset"
+            case "covey.template": isTemplate = halves[1] == "1"
             case "covey.disks":
                 disks = halves[1].utf8.split(separator: UInt8(ascii: ",")).map { Substring($0).trimmed }
             case _: break

@@ -32,6 +32,15 @@ package struct MachineBoot {
         let devices = virtioDevices()
         if devices[.network] != nil { loadModules("/covey/network") }
         if devices[.vsock] != nil { loadModules("/covey/vsock") }
+        if KernelArguments.own.isTemplate {
+            do throws(SystemError) { try TemplateBoot.awaitRestore() } catch {
+                agentLog("\(error)")
+                boot.problem = CoveyError(
+                    .failure, "the guest could not leave its boot template: \(error)", remedy: "start it with --cold")
+                return boot
+            }
+            boot.timings.agentStarted = .nanoseconds(covey_since_boot())
+        }
         boot.timings.modulesLoaded = .nanoseconds(covey_since_boot())
         do throws(SystemError) {
             try mountRoot()
@@ -72,7 +81,7 @@ package struct MachineBoot {
     }
 
     /// Kinds of devices, by their numbers. Source: Virtual I/O Device specification, 5.
-    enum Device: String { case network = "0x0001", balloon = "0x0005", vsock = "0x0013" }
+    enum Device: String { case network = "0x0001", disk = "0x0002", balloon = "0x0005", vsock = "0x0013" }
 
     /// The kernel's name of the first device of a kind; nil where the host gave none.
     static func virtioDevice(_ kind: Device) -> String? { virtioDevices()[kind] }

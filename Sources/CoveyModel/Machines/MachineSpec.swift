@@ -201,6 +201,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var stopTimeout: Duration?
     /// Whether it is created stopped.
     package var noStart = false
+    /// Whether its first start uses no boot template.
+    package var cold = false
     /// A free-form description.
     package var description: String?
     /// Whether deletion is refused.
@@ -264,6 +266,7 @@ extension MachineSpec {
         files = request.files
         sshKeys = request.sshKeys
         protected = request.protected
+        startsCold = request.cold
         health = request.health
         startAtBoot = request.startAtBoot
         onHostShutdown = request.onHostShutdown

@@ -154,6 +154,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var proxy: String?
     /// Additions to the kernel command line of every VM.
     package var kernelArguments: [String] = []
+    /// How many boot templates are kept.
+    package var bootTemplates = 0
 
     /// The defaults.
     package init() {}

@@ -100,6 +100,7 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.volumes.run { self.lookAtAll() } }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
+            group.addTask { try await self.services.bootTemplates.run() }
             group.addTask { try await self.taskOutputs.run() }
             group.addTask { try await self.networks.run() }
             group.addTask { try await self.watchOperations(after: unfinished) }

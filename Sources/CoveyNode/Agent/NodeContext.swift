@@ -72,4 +72,7 @@ extension InstanceID {
 
     /// The uid of the processes that hold template memory: the last slot, which no VM gets.
     package var memoryKeeperUser: UInt32 { user(slot: 65535) }
+
+    /// The uid of the VMM that boots a boot template: the slot before it.
+    var bootTemplateUser: UInt32 { user(slot: 65534) }
 }

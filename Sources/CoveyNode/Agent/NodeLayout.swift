@@ -40,6 +40,8 @@ package struct NodeLayout: Hashable, Sendable {
     package func template(_ id: TemplateID) -> String { "\(templates)/\(id)" }
     /// The disk of a template: what it stands on is what its copies stand on.
     func templateDisk(_ id: TemplateID) -> String { "\(templates)/\(id).root" }
+    /// The files of ``BootTemplates``.
+    var bootTemplates: String { "\(machines)/.boot-templates" }
     /// Copies of the VMs of other nodes, as ``StoredCopy``.
     var copies: String { "\(machines)/.copies" }
     /// Snapshots of machines.

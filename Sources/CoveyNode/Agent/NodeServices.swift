@@ -12,6 +12,7 @@ final class NodeServices: Sendable {
     let volumeDisks: VolumeDisks
     let layers: DiskLayers
     let templates: Templates
+    let bootTemplates: BootTemplates
     let snapshotFiles: SnapshotFiles
     let cloner: DiskCloner
     let spool: UploadSpool
@@ -41,6 +42,7 @@ final class NodeServices: Sendable {
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)
+        bootTemplates = BootTemplates(node, drivers: drivers, supervisor: host.supervisor)
         snapshotFiles = SnapshotFiles(
             node, records: repositories.snapshots, disks: host.disks, layers: layers,
             memories: SnapshotMemories(node, drivers: drivers))

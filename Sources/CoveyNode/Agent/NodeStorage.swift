@@ -51,6 +51,8 @@ package struct NodeStorage: Sendable {
             let bytes = kernel.status.allocated?.bytes ?? 0
             usage.add(count: 1, size: bytes, allocated: bytes, isNeeded: isNeeded)
         }
+        let templates = try await node.pool.run { [layout = node.layout] in try measure(layout.bootTemplates) }
+        usage.add(count: 0, size: templates.size, allocated: templates.allocated, isNeeded: true)
         return usage
     }
 

@@ -40,7 +40,9 @@ struct Quarantine: Sendable {
         let machines = try await repositories.machines.list(node: node.id)
         let known = Set(machines.items.map { "\($0.metadata.id)" })
         let copying = machines.items.map(\.metadata.id).filter { loans.isLent($0) }
-        let active = runs.items.map { ($0.machine, $0.generation) } + copying.map { ($0, CopyGuest.generation) }
+        let active =
+            runs.items.map { ($0.machine, $0.generation) }
+            + (copying + [BootTemplateKey.builder]).map { ($0, CopyGuest.generation) }
         let current = Set(active.map { "\($0.0)-\($0.1)" })
         let tails = Set(active.map { "\($0.0.tail(12))-\($0.1)" })
         var found = LeakList()

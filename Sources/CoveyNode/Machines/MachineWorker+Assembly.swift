@@ -66,7 +66,7 @@ extension MachineWorker {
             setup: GuestSetup(vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts))
         let starter = RunStarter(
             vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,
-            operations: operations,
+            operations: operations, bootTemplates: services.bootTemplates,
             preparation: StartPreparation(
                 vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
                 copyGuests: services.copyGuests.launcher, drivers: drivers, disks: host.disks, layers: layers,

@@ -104,7 +104,7 @@ struct RunTests {
     func timeline() async throws {
         let host = try await TestHost.current()
         let begin = ContinuousClock.now
-        try await host.succeed("vm", "create", "--name", "timed", "busybox")
+        try await host.succeed("vm", "create", "--cold", "--name", "timed", "busybox")
         let whole = begin.duration(to: .now)
         let stages = try await host.inspect("timed").status.timeline
         #expect(stages.map(\.stage) == ["image", "disk", "vmm", "kernel", "agent", "ready"])

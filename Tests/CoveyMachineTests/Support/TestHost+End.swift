@@ -49,8 +49,8 @@ extension TestHost {
         guard let instance = try instance() else { return [] }
         var found: [String] = []
         for folder in ["vms", "run/vm", "run/memory", "images/.uploads"] where fileExists("\(root)/\(folder)") {
-            // The output of tasks outlives their VMs.
-            for name in try listFolder("\(root)/\(folder)") where name != ".tasks" {
+            // The output of tasks and boot templates outlive their VMs.
+            for name in try listFolder("\(root)/\(folder)") where ![".tasks", ".boot-templates"].contains(name) {
                 // These directories stay, and must be empty.
                 let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]
@@ -62,7 +62,8 @@ extension TestHost {
             found += try HostProcess.all().filter { $0.groups.contains("/covey-\(instance)/\(kind)-") }
                 .map(\.description)
         }
-        return found
+        // A boot template may still be in the making. Its guest has an id of zeros, and must be gone with the daemon.
+        return found.filter { !$0.contains("000000000000") }
     }
 
     /// What is left where daemon and guard have ended.

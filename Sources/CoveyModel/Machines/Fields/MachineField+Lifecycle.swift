@@ -2,7 +2,7 @@ extension MachineField {
     /// Starting, stopping, expiry and health checks.
     static let lifecycle: [MachineField] = [
         restart, stopSignal, stopTimeout, ready, health, healthPeriod, healthTimeout, healthStartPeriod, healthFailures,
-        healthSuccesses, healthAction, ttl, idleStop, startAtBoot, onHostShutdown, noStart, after,
+        healthSuccesses, healthAction, ttl, idleStop, startAtBoot, onHostShutdown, noStart, cold, after,
     ]
 
     package static let restart = MachineField(
@@ -115,6 +115,11 @@ extension MachineField {
         "noStart", flag: "no-start", Codecs.flag, example: "true",
         about: "Create the VM without starting it.",
         create: { $0.noStart = $1 })
+
+    package static let cold = MachineField(
+        "cold", flag: "cold", Codecs.flag, example: "true",
+        about: "Boot the kernel instead of restoring a boot template.",
+        create: { $0.cold = $1 })
 
     package static let after = MachineField(
         "after", flag: nil, Codecs.string.unordered, example: "db",

@@ -19,12 +19,14 @@ final class RunStarter {
     private let shares: ShareServers
     private let channels: ExecChannels
     private let operations: OperationsHook
+    private let bootTemplates: BootTemplates
     private let preparation: StartPreparation
     private var retries = 0
 
     init(
         _ vm: MachineContext, hooks: Hooks, runner: RunSupervisor, saved: SavedMemory, fork: ForkJob,
-        shares: ShareServers, channels: ExecChannels, operations: OperationsHook, preparation: StartPreparation
+        shares: ShareServers, channels: ExecChannels, operations: OperationsHook, bootTemplates: BootTemplates,
+        preparation: StartPreparation
     ) {
         self.vm = vm
         self.hooks = hooks
@@ -34,6 +36,7 @@ final class RunStarter {
         self.shares = shares
         self.channels = channels
         self.operations = operations
+        self.bootTemplates = bootTemplates
         self.preparation = preparation
     }
 
@@ -143,8 +146,13 @@ final class RunStarter {
     }
 
     private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> any RunningVMM {
-        let vmm: any RunningVMM
-        do { vmm = try await driver.launch(launch.plan) } catch let error as CoveyError {
+        let (vmm, isFromTemplate): (any RunningVMM, Bool)
+        do {
+            (vmm, isFromTemplate) =
+                launch.restored == nil && !launch.machine.spec.startsCold
+                ? try await bootTemplates.launch(launch.plan, of: launch.machine.metadata.tenant, on: driver)
+                : (try await driver.launch(launch.plan), false)
+        } catch let error as CoveyError {
             throw try await shares.explain(error, launch.plan.shares)
         }
         launch.undo.add { try await driver.destroy(vmm.handle) }
@@ -154,7 +162,7 @@ final class RunStarter {
         launch.undo.add { try await pool.run { try removeFile(path) } }
         try await saved.writeRunRecord(launch.machine, launch.plan, vmm.handle, template: launch.restored?.template)
         try vm.faults.reach("start.handle")
-        launch.stopwatch.lap("vmm")
+        launch.stopwatch.lap(isFromTemplate ? "template" : "vmm")
         return vmm
     }
 

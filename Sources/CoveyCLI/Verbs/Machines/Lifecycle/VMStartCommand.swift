@@ -20,7 +20,7 @@ struct VMStartCommand: Verb {
     @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
-    @Flag(help: "Discard the saved memory of a suspended VM and boot it.")
+    @Flag(help: "Boot the kernel: use no boot template, and discard the memory of a suspended VM.")
     var cold = false
 
     @Argument(help: "The VMs.")

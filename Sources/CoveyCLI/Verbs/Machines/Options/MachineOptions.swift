@@ -8,6 +8,7 @@ struct MachineOptions: ParsableArguments, Sendable {
     @Option(.description) var description: String?
     @Flag(.protected) var protect = false
     @Flag(.noStart) var noStart = false
+    @Flag(.cold) var cold = false
     @Option(help: "State to wait for.") var wait: CreateGoal?
     @Option(help: "Maximum time to wait, such as 90s.") var timeout: DurationArgument?
 
@@ -35,6 +36,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         request.description = description
         request.protected = protect
         request.noStart = noStart
+        request.cold = cold
         resources.apply(to: &request)
         try storage.apply(to: &request)
         try networks.apply(to: &request)

@@ -1,0 +1,67 @@
+"""Starts from a boot template, against cold boots and bare QEMU."""
+import subprocess
+import tempfile
+import time
+
+from .daemon import Daemon, first_byte
+from .figures import Figure, against, alone
+from .forks import available, memory_of, until
+from .rawqemu import RawQEMU
+
+STARTS = {"template": [], "cold": ["--cold"]}
+
+
+def templates(_daemon: object, rounds: int, programs: str) -> list[Figure]:
+    with Daemon(programs, boot_templates=8) as daemon:
+        def is_built() -> bool:
+            with open(f"{daemon.folder}/log", encoding="utf-8") as log:
+                return "boot template built" in log.read()
+
+        until("a boot template is built", is_built)
+        return single(daemon, 4 * rounds) + concurrent(daemon)
+
+
+def single(daemon: Daemon, rounds: int) -> list[Figure]:
+    """`covey run --rm busybox echo x` to its first byte; the reference is that of `cold-run`."""
+    taken: dict[str, list[float]] = {name: [] for name in ["raw", *STARTS]}
+    with tempfile.TemporaryDirectory(prefix="covey-bench-raw-", dir="/tmp") as folder:
+        daemon.run("vm", "create", "--cold", "--name", "model", "busybox")
+        raw = RawQEMU(daemon.machine("model")["status"]["pid"], daemon.root, folder)
+        daemon.run("vm", "rm", "-f", "model")
+        raw.run()
+        for _ in range(rounds):
+            taken["raw"].append(raw.run() * 1000)
+            for name, options in STARTS.items():
+                command = [daemon.covey, "run", "--rm", *options, "busybox", "echo", "x"]
+                taken[name].append(first_byte(command, daemon.environment) * 1000)
+    figures = []
+    for name, goal in [("template", "at most 0.35"), ("cold", "at most 1.10")]:
+        for label, index in [("p50", rounds // 2), ("p90", rounds * 9 // 10)]:
+            ours, theirs = sorted(taken[name])[index], sorted(taken["raw"])[index]
+            figures.append(against(f"run-{name}-{label}", [ours], [theirs], "ms", "raw QEMU", goal=goal))
+    return figures
+
+
+def concurrent(daemon: Daemon) -> list[Figure]:
+    """Until all of N VMs that are created at once are ready, and the memory of each VMM a second later."""
+    figures = []
+    for count in (1, 10, 50):
+        if available() < count * 256 + 2048:
+            print(f"  left out: {count} VMs, for which the host has no memory")
+            continue
+        names = [f"vm{number}" for number in range(count)]
+        for way, options in STARTS.items():
+            start = time.monotonic()
+            clients = [
+                subprocess.Popen([daemon.covey, "vm", "create", "-q", "--name", name, *options, "busybox"],
+                                 env=daemon.environment, stdout=subprocess.DEVNULL) for name in names]
+            codes = [client.wait(timeout=600) for client in clients]
+            if any(codes):
+                raise SystemExit(f"error: not all of {count} VMs started")
+            figures.append(alone(f"ready-{way}-{count}", [time.monotonic() - start], "s"))
+            if way == "template" and any("template" not in daemon.run("vm", "timeline", name) for name in names):
+                raise SystemExit("error: a VM did not start from the template")
+            time.sleep(1)
+            figures.append(alone(f"memory-{way}-{count}", memory_of(daemon, names)[0], "MiB"))
+            daemon.run("vm", "rm", "-f", *names, limit=300)
+    return figures

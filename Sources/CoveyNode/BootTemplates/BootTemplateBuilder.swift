@@ -1,0 +1,88 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// A saved guest whose kernel and agent are up, and which has not yet used a disk or the network.
+struct BootTemplate: Hashable, Sendable {
+    let path: String
+    let file: FileVersion
+    let vmmVersion: String
+}
+
+/// Boots and saves the guest of a boot template, one at a time.
+struct BootTemplateBuilder: Sendable {
+    /// A kernel's own memory grows with the VM's, and a tenant may bring any kernel.
+    private static let largest = ByteCount.mebibytes(512)
+
+    let node: NodeContext
+    let drivers: Drivers
+    let supervisor: any ProcessSupervisor
+
+    /// Leaves nothing behind but, on success, the file.
+    func build(_ key: BootTemplateKey, at path: String) async throws -> BootTemplate {
+        let undo = UndoList()
+        let result: Result<BootTemplate, any Error>
+        do { result = .success(try await build(key, path, undo)) } catch {
+            undo.add { try await node.pool.run { try removeFile(path) } }
+            result = .failure(error)
+        }
+        // In a task of its own, awaited here, since this one may have been cancelled.
+        for failure in await Task(operation: { await undo.run() }).value {
+            node.logger.error("undo failed", metadata: ["error": "\(failure)"])
+        }
+        return try result.get()
+    }
+
+    /// Removes the guest that a killed daemon left, if there is one.
+    func removeGuest() async throws {
+        let name = "vm-\(BootTemplateKey.builder)-0"
+        try await withDeadline(.seconds(20), "removing the guest of a boot template") {
+            guard try await supervisor.processes().contains(where: { $0.name == name }) else { return }
+            try await supervisor.kill(name)
+            _ = try await supervisor.waitForExit(name)
+            try await supervisor.forget(name)
+        }
+        try await node.pool.run { try removeTree(node.layout.runFolder(BootTemplateKey.builder, 0)) }
+    }
+
+    private func build(_ key: BootTemplateKey, _ path: String, _ undo: UndoList) async throws -> BootTemplate {
+        let (plan, driver) = (key.plan, try drivers.named(key.driver))
+        undo.add { try await removeGuest() }
+        try await node.pool.run {
+            try makeFolder(parentFolder(path))
+            try requireRoom(forCopyOf: [plan.kernel], in: parentFolder(path), "a boot template")
+            try makeFolder(plan.runFolder)
+        }
+        let vmm = try await driver.launch(plan)
+        undo.add { try await withDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(vmm.handle) } }
+        undo.add { await vmm.detach() }
+        guard let saving = vmm as? any SavingVMM else { throw CoveyError(.unsupported, "the VMM cannot save a guest") }
+        try await vmm.resume()
+        try await awaitReady(plan.consoleLog)
+        let file = try await node.pool.run { SharedDescriptor(try openFile(path, [.readWrite, .create, .exclusive])) }
+        try await saving.save(to: file, within: .seconds(120))
+        let version = try await node.pool.run { try FileVersion(path) }
+        guard version.size <= Self.largest.bytes else {
+            throw CoveyError(.exhausted, "the booted kernel takes more than \(Self.largest)")
+        }
+        return BootTemplate(path: path, file: version, vmmVersion: vmm.handle.vmmVersion)
+    }
+
+    private func awaitReady(_ log: String) async throws {
+        let end = node.clock.uptime() + .seconds(60)
+        while node.clock.uptime() < end {
+            let text = try await node.pool.run { fileExists(log) ? try readText(log) : "" }
+            // With the line's end, so that no part of it shows on the consoles of the VMs.
+            if let start = text.firstRange(of: BootTemplateProtocol.ready), text[start.upperBound...].utf8.contains(10)
+            {
+                return
+            }
+            // The guard writes the log, and tells nobody.
+            try await node.clock.sleep(.milliseconds(100))
+        }
+        throw CoveyError(
+            .deadline, "the guest did not get ready", remedy: "if the kernel is from an older Covey, import it again")
+    }
+}

@@ -1,0 +1,121 @@
+import CoveyModel
+import CoveySystem
+import Testing
+
+@Suite("Boot templates", .tags(.machine), .serialized, .host("machine:\n  boot-templates: 2\n"))
+struct BootTemplateTests {
+    private static let builder = "vm-00000000-0000-0000-0000-000000000000-0"
+
+    private func seconds() -> Int { Int(wallClockTime().milliseconds / 1000) }
+
+    /// Creates a VM, and returns whether it started from a template.
+    @discardableResult
+    private func create(_ host: TestHost, _ name: String, _ options: String...) async throws -> Bool {
+        let outcome = try await host.run(["vm", "create", "--name", name] + options + ["busybox"])
+        try #require(outcome.code == 0, "\(outcome)")
+        let tenant = Array(options.drop { $0 != "--tenant" }.prefix(2))
+        return try await host.run(["vm", "timeline", name] + tenant).text.contains("template")
+    }
+
+    private func built(_ host: TestHost) throws -> Int {
+        try readText(host.log).ranges(of: "boot template built").count
+    }
+
+    private func files(_ host: TestHost) throws -> [String] {
+        let directory = "\(host.root)/vms/.boot-templates"
+        return fileExists(directory) ? try listFolder(directory).map { "\(directory)/\($0)" } : []
+    }
+
+    /// Does what misses, and waits for the template that this asks for.
+    private func miss(_ host: TestHost, _ start: () async throws -> Bool) async throws {
+        let before = try built(host)
+        #expect(try await !start())
+        try await eventually("a template is built", within: .seconds(120)) { try built(host) > before }
+    }
+
+    @Test("VMs from one template share no random numbers, ids or keys, and have their own disk and the right time")
+    func distinct() async throws {
+        let host = try await TestHost.current()
+        try await miss(host) { try await create(host, "first") }
+        let script =
+            "cat /proc/sys/kernel/random/boot_id; od -An -N16 -tx1 /dev/urandom; hostname; date +%s; "
+            + "grep -c . /sys/block/vda/size; df -m / | awk 'NR == 2 { print $2 }'; ls /mine; touch /mine"
+        var seen: [Set<String>] = Array(repeating: [], count: 4)
+        for number in 1...20 {
+            let (name, size) = ("v\(number)", number % 2 + 1)
+            #expect(try await create(host, name, "--disk", "\(size)G"))
+            let before = seconds()
+            let lines = try await host.succeed("exec", name, "sh", "-c", script).lines
+            try #require(lines.count == 6, "\(lines)")
+            let key = try await host.succeed("vm", "inspect", name).lines.first { $0.contains("sshHostKey") }
+            for (index, value) in (lines.prefix(3) + [try #require(key)]).enumerated() { seen[index].insert(value) }
+            #expect((before - 1...seconds() + 1).contains(try #require(Int(lines[3]))))
+            #expect((size * 900...size * 1024).contains(try #require(Int(lines[5]))))
+            try await host.succeed("vm", "rm", "-f", name)
+        }
+        #expect(seen.map(\.count) == [20, 20, 20, 20])
+    }
+
+    @Test("such a VM keeps the seed off its console, and can be forked, snapshotted and suspended")
+    func copies() async throws {
+        let host = try await TestHost.current()
+        #expect(try await create(host, "source"))
+        #expect(try await host.succeed("logs", "--console", "source").text.firstMatch(of: /[0-9a-f]{32}/) == nil)
+        try await host.succeed("exec", "source", "sh", "-c", "echo kept > /run/mark")
+        try await host.succeed("snapshot", "create", "source", "saved")
+        try await host.succeed("fork", "source", "--name", "forked")
+        try await host.succeed("snapshot", "restore", "saved", "--as", "restored")
+        try await host.succeed("vm", "suspend", "source")
+        try await host.succeed("vm", "resume", "source")
+        for name in ["source", "forked", "restored"] {
+            #expect(try await host.succeed("exec", name, "cat", "/run/mark").text == "kept\n")
+        }
+        try await host.succeed("vm", "rm", "-f", "source", "forked", "restored")
+        try await host.succeed("snapshot", "rm", "saved")
+    }
+
+    @Test("--cold, a volume and a damaged template boot the kernel, and the template is built again")
+    func cold() async throws {
+        let host = try await TestHost.current()
+        #expect(try await !create(host, "cold", "--cold"))
+        try await host.succeed("volume", "create", "data", "--size", "64M")
+        #expect(try await !create(host, "with-volume", "--volume", "data:/data"))
+        _ = try await runScript("dd if=/dev/zero of=\"$1\" bs=4k seek=900 count=1 conv=notrunc", try files(host)[0])
+        try await miss(host) { try await create(host, "damaged") }
+        #expect(try await create(host, "mended"))
+        #expect(try files(host).count == 1)
+        try await host.succeed("vm", "rm", "-f", "cold", "with-volume", "damaged", "mended")
+    }
+
+    @Test("a tenant and a shape each have their own, the least recently used goes, and system df counts them")
+    func eviction() async throws {
+        let host = try await TestHost.current()
+        func kernelBytes() async throws -> Int {
+            let text = try await host.succeed("system", "df", "-o", "json").text
+            return try #require(text.firstMatch(of: /"kernels"[^}]*?"size": (\d+)/).flatMap { Int($0.1) })
+        }
+        let (oldest, before) = (try files(host)[0], try await kernelBytes())
+        try await host.succeed("kernel", "share")
+        try await host.succeed("tenant", "create", "other")
+        try await miss(host) { try await create(host, "theirs", "--tenant", "other") }
+        try await host.succeed("vm", "rm", "-f", "--tenant", "other", "theirs")
+        #expect(try await kernelBytes() > before + (8 << 20))
+        try await miss(host) { try await create(host, "larger", "--memory", "320M") }
+        try await eventually("the oldest is evicted") { try files(host).count == 2 && !fileExists(oldest) }
+    }
+
+    @Test("a daemon that is killed during a build leaves nothing to the next one")
+    func interrupted() async throws {
+        let host = try await TestHost.current()
+        func isBuilding() throws -> Bool {
+            let instance = try #require(try host.instance())
+            return try HostProcess.all().contains { $0.groups.contains("/covey-\(instance)/\(Self.builder)") }
+        }
+        try await host.succeed("vm", "create", "--wait", "created", "--name", "third", "--memory", "192M", "busybox")
+        try await eventually("the build has begun") { try isBuilding() }
+        try await host.killDaemon()
+        try await host.start()
+        try await eventually("its guest and the files are gone") { try !isBuilding() && files(host).isEmpty }
+        try await host.ready("third")
+    }
+}
