@@ -58,7 +58,8 @@ final class BootTemplates: Sendable {
 
     /// Builds and evicts templates until it is cancelled, and then removes them.
     func run() async throws {
-        try await removeAll()
+        // Also if the daemon is stopped at once, since the guest of a killed one would keep its guard alive.
+        try await Task { try await removeAll() }.value
         guard node.settings.bootTemplates > 0 else { return }
         let changes = changed.subscribe()
         changed.notify()

@@ -164,11 +164,12 @@ struct BatchTests {
     private func observeVMs(during body: () async throws -> Void) async throws -> Set<Set<MachineID>> {
         func scan() throws -> Set<MachineID> {
             Set(
-                try HostProcess.all().filter { $0.program.hasPrefix("qemu") }.compactMap { process in
-                    process.groups.firstRange(of: "/vm-").flatMap {
-                        MachineID(String(process.groups[$0.upperBound...].prefix(36)))
-                    }
-                })
+                try HostProcess.all().filter { $0.program.hasPrefix("qemu") && !TestHost.isTemplateGuest($0.groups) }
+                    .compactMap { process in
+                        process.groups.firstRange(of: "/vm-").flatMap {
+                            MachineID(String(process.groups[$0.upperBound...].prefix(36)))
+                        }
+                    })
         }
         let first = try scan()
         let observer = Task {

@@ -61,7 +61,8 @@ struct KillTests {
         #expect(Set(names) == Set(wanted + residents.map(\.name)), "seed \(seed)")
         #expect(try await host.succeed("doctor", "--leaks", "-q").text.isEmpty, "seed \(seed)")
         #expect(try host.machineFolders().count == names.count, "seed \(seed)")
-        #expect(try listFolder("\(host.root)/run/vm").count == names.count, "seed \(seed)")
+        let runs = try listFolder("\(host.root)/run/vm").filter { !TestHost.isTemplateGuest($0) }
+        #expect(runs.count == names.count, "seed \(seed)")
         let taps = try await network.succeed("ip -o link show type tun").lines
         #expect(taps.count == names.count, "\(taps), seed \(seed)")
         let pings = try await host.guest(

@@ -54,17 +54,21 @@ extension TestHost {
                 // These directories stay, and must be empty.
                 let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]
-                found += files.map { "file \(folder)/\($0)" }
+                found += files.filter { !Self.isTemplateGuest($0) }.map { "file \(folder)/\($0)" }
             }
         }
         for kind in ["vm", "share"] {
-            found += try groups(instance).filter { $0.contains("/\(kind)-") }.map { "control group \($0)" }
-            found += try HostProcess.all().filter { $0.groups.contains("/covey-\(instance)/\(kind)-") }
+            found += try groups(instance).filter { $0.contains("/\(kind)-") && !Self.isTemplateGuest($0) }
+                .map { "control group \($0)" }
+            found += try HostProcess.all()
+                .filter { $0.groups.contains("/covey-\(instance)/\(kind)-") && !Self.isTemplateGuest($0.groups) }
                 .map(\.description)
         }
-        // A boot template may still be in the making. Its guest has an id of zeros, and must be gone with the daemon.
-        return found.filter { !$0.contains("000000000000") }
+        return found
     }
+
+    /// Whether a name is that of the guest of a boot template, whose id is zeros. It may run while there is a daemon.
+    static func isTemplateGuest(_ name: String) -> Bool { name.contains("000000000000-0") }
 
     /// What is left where daemon and guard have ended.
     private func left() throws -> [String] {

@@ -80,7 +80,9 @@ struct HTTPSessionTests {
     func pages() async throws {
         try await TestCluster.withHTTP { _, admin in
             let http = RawHTTP(port: admin.port)
-            let (page, view) = (try await http("GET", "/"), try await http("GET", "/vms/web/logs"))
+            let page = try await http("GET", "/")
+            let view = try await http("GET", "/vms/web/logs", headers: ["Accept: text/html"])
+            #expect(try await http("GET", "/vms").status == 404)
             #expect(page.status == 200 && page.body == view.body && page.body.contains("<title>"))
             let policy = try #require(page.headers["content-security-policy"])
             #expect(policy.contains("default-src 'none'; script-src 'self';") && !policy.contains("unsafe"))

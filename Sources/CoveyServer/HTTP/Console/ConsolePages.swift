@@ -16,9 +16,10 @@ enum ConsolePages {
     /// From Debian's libjs-xterm.
     private static let xtermStyle = "/usr/share/javascript/xterm/xterm.css"
 
-    /// Any path outside `/console` is a view of the one page.
+    /// For a browser, any path outside `/console` is a view of the one page. A script's mistyped path is not found.
     static func send(_ path: [String], _ exchange: HTTPExchange) async throws {
-        let name = path.first == "console" ? path.dropFirst().joined(separator: "/") : "index.html"
+        let isView = path == [""] || exchange.headers[.accept]?.contains("text/html") == true
+        let name = path.first == "console" ? path.dropFirst().joined(separator: "/") : isView ? "index.html" : ""
         guard let type = name.split(separator: ".").last.flatMap({ types[String($0)] }), let body = try await read(name)
         else {
             throw Problem(
