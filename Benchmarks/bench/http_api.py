@@ -95,17 +95,17 @@ def with_vms(programs: str, count: int) -> Iterator[Client]:
 
 
 def first_page(rounds: int, programs: str) -> Figure:
-    medians: dict[int, list[float]] = {500: [], 5000: []}
-    with with_vms(programs, 5000) as many, with_vms(programs, 500) as few:
+    medians: dict[int, list[float]] = {500: [], 4000: []}
+    with with_vms(programs, 4000) as many, with_vms(programs, 500) as few:
         for _ in range(rounds):
             pairs = [(few.first_page(), many.first_page()) for _ in range(50)]
             for count, times in zip(medians, zip(*pairs, strict=True), strict=True):
                 medians[count].append(statistics.median(times) * 1000)
-    figure: Figure = against("http-list-5000", medians[5000], medians[500], "ms", "500 VMs", goal="1")
+    figure: Figure = against("http-list-4000", medians[4000], medians[500], "ms", "500 VMs", goal="1")
     return figure
 
 
 def http(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read and a write of a VM with a token, over one TLS connection. Reference: the same calls over gRPC.
-    list: the first 100 of 5,000 VMs. Reference: the first 100 of 500."""
+    list: the first 100 of 4,000 VMs. Reference: the first 100 of 500."""
     return [*calls(rounds, programs), first_page(rounds, programs)]

@@ -1,4 +1,5 @@
 """Starts from a boot template, against cold boots and bare QEMU."""
+import os
 import subprocess
 import tempfile
 import time
@@ -12,6 +13,7 @@ STARTS = {"template": [], "cold": ["--cold"]}
 
 
 def templates(_daemon: object, rounds: int, programs: str) -> list[Figure]:
+    """run: to the first byte of output, from a template and with --cold. Reference: raw QEMU. ready: N starts at once."""
     with Daemon(programs, boot_templates=8) as daemon:
         def is_built() -> bool:
             with open(f"{daemon.folder}/log", encoding="utf-8") as log:
@@ -46,8 +48,8 @@ def concurrent(daemon: Daemon) -> list[Figure]:
     """Until all of N VMs that are created at once are ready, and the memory of each VMM a second later."""
     figures = []
     for count in (1, 10, 50):
-        if available() < count * 256 + 2048:
-            print(f"  left out: {count} VMs, for which the host has no memory")
+        if available() < count * 256 + 2048 or count > 8 * (os.cpu_count() or 1):
+            print(f"  left out: {count} VMs, for which the host has too little memory or too few cores")
             continue
         names = [f"vm{number}" for number in range(count)]
         for way, options in STARTS.items():
