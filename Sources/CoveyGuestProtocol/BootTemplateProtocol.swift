@@ -10,7 +10,7 @@ package enum BootTemplateProtocol {
     /// Agents that do not know the argument never print it.
     package static let ready = "boot template: waiting for the host"
 
-    /// The line that lets a guest go on: the time, and a seed that no other VM gets.
+    /// The line that resumes a guest: the time, and a seed that no other VM gets.
     package static func line(clock: Timestamp, seed: [UInt8]) -> [UInt8] {
         Array("\(clock.milliseconds) \(seed.hexadecimal)\n".utf8)
     }

@@ -180,7 +180,7 @@ export function region(signal, sources, render) {
 }
 
 /**
- * An element whose content is built anew, with a lifetime of its own, only when a key changes. For content with state,
+ * An element whose content is rebuilt, with a lifetime of its own, only when a key changes. For content with state,
  * such as a terminal.
  * @param {AbortSignal} signal
  * @param {Source} source
