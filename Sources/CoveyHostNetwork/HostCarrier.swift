@@ -15,6 +15,7 @@ final class HostCarrier: Sendable {
     }
 
     private struct State: ~Copyable {
+        var wanted: NetworkState?
         var settings: HostSettings?
         var holds = PortHolds()
         var owners: [PortHolds.Place: String] = [:]
@@ -130,6 +131,9 @@ final class HostCarrier: Sendable {
     private func protect(
         _ wanted: NetworkState, _ pass: inout Pass, _ state: inout State, hasLeft: Bool, hasIPv6: Bool
     ) throws {
+        // The same state is applied again only to undo what other programs have changed.
+        let repairs = wanted == state.wanted
+        state.wanted = wanted
         let networks = wanted.networks.filter { pass.bridges[$0.id] != nil }
         var plan = FirewallPlan(networks, names: names, hasIPv6: hasIPv6)
         for (tap, name) in pass.taps { plan.add(tap.interface, tap: name) }
@@ -140,13 +144,13 @@ final class HostCarrier: Sendable {
         if networks.isEmpty && !hasLeft {
             // An idle node still answers the probes of its peers.
             if plan.nodes != nil {
-                try firewall.apply(plan)
+                try firewall.apply(plan, repairs: repairs)
             } else if !(try firewall.contents()).tables.isEmpty {
                 try firewall.remove()
             }
         } else {
             plan.quiet = try settings(&state).quiet
-            try firewall.apply(plan)
+            try firewall.apply(plan, repairs: repairs)
             let version6 = hasIPv6 && networks.contains { $0.spec.block6 != nil }
             var settings = try settings(&state)
             let before = settings.quiet
@@ -155,7 +159,7 @@ final class HostCarrier: Sendable {
             state.settings = settings
             if settings.quiet != before {
                 plan.quiet = settings.quiet
-                try firewall.apply(plan)
+                try firewall.apply(plan, repairs: repairs)
             }
         }
         let addresses = Dictionary(

@@ -8,6 +8,8 @@ final class Firewall: Sendable {
     private struct State {
         var policies: [IPAddress: FirewallPolicy] = [:]
         var ends: [Opened: ContinuousClock.Instant] = [:]
+        /// What the kernel holds, and when all of it was last written.
+        var applied: (plan: FirewallPlan, rewrittenAt: ContinuousClock.Instant)?
     }
 
     private struct Opened: Hashable {
@@ -18,6 +20,9 @@ final class Firewall: Sendable {
 
     /// The shortest time that an address stays open.
     static let shortest: Duration = .seconds(60)
+
+    /// The longest time that changes by other programs can go unrepaired while VMs keep starting and stopping.
+    private static let rewriteInterval = Duration.seconds(30)
 
     private let names: HostNames
     private let beforeStep: BeforeStep
@@ -31,20 +36,34 @@ final class Firewall: Sendable {
     }
 
     /// Makes it what a plan says. Errors: ``ErrorCode/unsupported`` where `nft` is missing or the kernel cannot do it.
-    func apply(_ plan: FirewallPlan) throws {
+    ///
+    /// - Parameter repairs: Whether to write everything, in case another program has changed the tables.
+    func apply(_ plan: FirewallPlan, repairs: Bool) throws {
         try state.withLock { state in
-            let contents = try contents()
+            let (now, last) = (ContinuousClock.now, state.applied.take())
             try beforeStep()
-            let changed = FirewallScript.text(plan, from: contents, anew: false)
-            if try !contents.isCurrent || !HostProgram.nft.run(["-f", "-"], input: Array(changed.utf8)).isSuccess {
-                let anew = FirewallScript.text(plan, from: contents, anew: true)
-                let output = try HostProgram.nft.run(["-f", "-"], input: Array(anew.utf8))
-                guard output.isSuccess else { throw Firewall.refused(output.errors) }
+            if !repairs, let last, now - last.rewrittenAt < Self.rewriteInterval,
+                let update = FirewallUpdate.script(from: last.plan, to: plan),
+                try update.isEmpty || HostProgram.nft.run(["-f", "-"], input: Array(update.utf8)).isSuccess
+            {
+                state.applied = (plan, last.rewrittenAt)
+            } else {
+                try rewrite(plan)
+                state.applied = (plan, now)
             }
-            state.policies = plan.policies
-            let now = ContinuousClock.now
-            state.ends = state.ends.filter { $0.value > now && plan.policies[$0.key.source] != nil }
+            let policies = plan.policies
+            state.policies = policies
+            state.ends = state.ends.filter { $0.value > now && policies[$0.key.source] != nil }
         }
+    }
+
+    private func rewrite(_ plan: FirewallPlan) throws {
+        let contents = try contents()
+        let changed = FirewallScript.text(plan, from: contents, anew: false)
+        if try contents.isCurrent && HostProgram.nft.run(["-f", "-"], input: Array(changed.utf8)).isSuccess { return }
+        let whole = FirewallScript.text(plan, from: contents, anew: true)
+        let output = try HostProgram.nft.run(["-f", "-"], input: Array(whole.utf8))
+        guard output.isSuccess else { throw Firewall.refused(output.errors) }
     }
 
     /// What it holds.

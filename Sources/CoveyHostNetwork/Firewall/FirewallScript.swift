@@ -12,6 +12,8 @@ struct FirewallScript {
 
     private let plan: FirewallPlan
     private let contents: FirewallContents
+    /// The interfaces' elements, by set.
+    private let elements: [String: [String]]
     private var lines: [String] = []
     private var table: String { plan.names.table }
 
@@ -32,6 +34,7 @@ struct FirewallScript {
     private init(plan: FirewallPlan, contents: FirewallContents) {
         self.plan = plan
         self.contents = contents
+        elements = Dictionary(grouping: plan.machines.flatMap(plan.elements), by: \.set).mapValues { $0.map(\.text) }
     }
 
     private mutating func clear() { lines.append(FirewallScript.removal(plan.names)) }
@@ -55,7 +58,7 @@ struct FirewallScript {
             for chain in there.chains.sorted() where chain.hasPrefix("p_") && !chains.contains(chain) {
                 lines.append("delete chain \(name) \(chain)")
             }
-            let counters = Set(plan.machines.map { counter($0, family) })
+            let counters = Set(plan.machines.map { $0.counter(family) })
             for counter in there.counters.keys.sorted() where !counters.contains(counter) {
                 lines.append("delete counter \(name) \(counter)")
             }
@@ -73,13 +76,9 @@ struct FirewallScript {
 
     private var shapeSets: [String] { plan.shapes.flatMap { ["o4_\($0.name)", "o6_\($0.name)"] } }
 
-    private func counter(_ machine: FirewallPlan.Machine, _ family: FirewallContents.Family) -> String {
-        (family == .routed ? "d" : "f") + machine.number
-    }
-
     private mutating func counters(_ family: FirewallContents.Family, anew: Bool) {
         for machine in plan.machines {
-            let name = counter(machine, family)
+            let name = machine.counter(family)
             let value = anew ? contents.tables[family]?.counters[name] : nil
             lines.append("counter \(name) { packets \(value?.packets ?? 0) bytes \(value?.bytes ?? 0)")
             lines.append("}")
@@ -146,25 +145,11 @@ extension FirewallScript {
     }
 
     private mutating func machineSets() {
-        for version6 in [false, true] {
-            let all = plan.machines.flatMap { machine in
-                plan.addresses(machine).filter { $0.isVersion6 == version6 }.map { (machine, "\($0)") }
+        for chain in plan.ruled.map(\.chain) + ["pass", "deny"] { lines.append("chain \(chain) {\n}") }
+        for version in ["4", "6"] {
+            for (name, value) in [("denied\(version)", "counter"), ("egress\(version)", "verdict")] {
+                map(name, "ifname . ipv\(version)_addr : \(value)", elements[name] ?? [])
             }
-            let (suffix, type) = version6 ? ("6", "ifname . ipv6_addr") : ("4", "ifname . ipv4_addr")
-            map(
-                "denied\(suffix)", "\(type) : counter",
-                all.map { "\(quoted($0.bridge)) . \($1) : \(quoted(counter($0, .routed)))" })
-        }
-        for policy in plan.ruled { lines.append("chain \(policy.chain) {\n}") }
-        for chain in ["pass", "deny"] { lines.append("chain \(chain) {\n}") }
-        for version6 in [false, true] {
-            let all = plan.machines.flatMap { machine in
-                plan.addresses(machine).filter { $0.isVersion6 == version6 }.map { (machine, "\($0)") }
-            }
-            let (suffix, type) = version6 ? ("6", "ifname . ipv6_addr") : ("4", "ifname . ipv4_addr")
-            map(
-                "egress\(suffix)", "\(type) : verdict",
-                all.map { "\(quoted($0.bridge)) . \($1) : goto \($0.policy.chain)" })
         }
     }
 
@@ -210,30 +195,19 @@ extension FirewallScript {
         lines.append("table bridge \(table) {")
         chain(FirewallScript.version, [])
         counters(.bridged, anew: anew)
-        let machines = plan.machines
-        map("forgers", "ifname : counter", machines.map { "\(quoted($0.tap)) : \(quoted(counter($0, .bridged)))" })
-        set("own_mac", "ifname . ether_addr", machines.map { "\(quoted($0.tap)) . \($0.interface.mac)" })
-        set("own4", "ifname . ipv4_addr", machines.map { "\(quoted($0.tap)) . \($0.interface.address)" })
-        let six = machines.flatMap { machine -> [(String, IPv6Address)] in
-            let local = (machine.tap, IPv6Address.linkLocal(machine.interface.mac))
-            return [local] + (machine.interface.address6.map { [(machine.tap, $0)] } ?? [])
+        map("forgers", "ifname : counter", elements["forgers"] ?? [])
+        for (name, type) in [("own_mac", "ether_addr"), ("own4", "ipv4_addr"), ("own6", "ipv6_addr")] {
+            set(name, "ifname . \(type)", elements[name] ?? [])
         }
-        set("own6", "ifname . ipv6_addr", six.map { "\(quoted($0.0)) . \($0.1)" })
         lines.append("set targets6 { typeof iifname . @th,64,128")
-        if !six.isEmpty {
-            lines.append("elements = { \(six.map { "\(quoted($0.0)) . 0x\(hex($0.1))" }.joined(separator: ", ")) }")
-        }
+        if let targets = elements["targets6"] { lines.append("elements = { \(targets.joined(separator: ", ")) }") }
         lines.append("}")
-        let limits = FirewallLimits(machines)
+        let limits = FirewallLimits(plan.machines)
         lines += limits.objects
         map("sending_bytes", "ifname : limit", limits.sendingBytes)
         map("sending_packets", "ifname : limit", limits.sendingPackets)
         map("receiving_packets", "ifname : limit", limits.receivingPackets)
         lines += FirewallRules.bridged(plan)
         lines.append("}")
-    }
-
-    private func hex(_ address: IPv6Address) -> String {
-        address.bytes.hexadecimal
     }
 }

@@ -1,0 +1,39 @@
+internal import CoveyModel
+internal import CoveyNetwork
+
+/// An element that one interface adds to a set or map of the firewall.
+struct FirewallElement: Hashable, Sendable {
+    let family: FirewallContents.Family
+    let set: String
+    let key: String
+    /// Nil in a set.
+    var value: String?
+
+    /// In nft's syntax.
+    var text: String { value.map { "\(key) : \($0)" } ?? key }
+}
+
+extension FirewallPlan.Machine {
+    /// The name of its counter of denied or forged packets.
+    func counter(_ family: FirewallContents.Family) -> String { (family == .routed ? "d" : "f") + number }
+}
+
+extension FirewallPlan {
+    /// An interface's elements, except those of published ports and rate limits.
+    func elements(of machine: Machine) -> [FirewallElement] {
+        let (interface, tap) = (machine.interface, "\"\(machine.tap)\"")
+        let routed = addresses(machine).flatMap { address in
+            let (version, key) = (address.isVersion6 ? "6" : "4", "\"\(machine.bridge)\" . \(address)")
+            return [("denied", "\"\(machine.counter(.routed))\""), ("egress", "goto \(machine.policy.chain)")].map {
+                FirewallElement(family: .routed, set: $0 + version, key: key, value: $1)
+            }
+        }
+        var own = [("own_mac", "\(interface.mac)"), ("own4", "\(interface.address)")]
+        for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
+            own += [("own6", "\(address)"), ("targets6", "0x\(address.bytes.hexadecimal)")]
+        }
+        return routed + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
+            FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
+        ]
+    }
+}
