@@ -39,6 +39,12 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
 
     /// Reads a record. Errors: ``ErrorCode/corrupt`` with the reason.
     func decode(_ bytes: [UInt8]) throws -> Body {
+        // The header is decoded by itself only to explain a failure.
+        if let envelope = try? RecordCoding.decode(Envelope.self, bytes), envelope.kind == kind,
+            (1...version).contains(envelope.v)
+        {
+            return envelope.data
+        }
         do {
             let header = try RecordCoding.decode(Header.self, bytes)
             guard header.kind == kind else {

@@ -15,6 +15,8 @@ struct RepositoryCore: Sendable {
     let slots = SlotReservations()
     /// The epoch at which this process registered each node.
     let epochs = NodeEpochs()
+    /// Decoded VM records.
+    let decoded = DecodeCache()
 
     private static let attempts = 32
     private static let unknownOutcomes = 5

@@ -256,6 +256,7 @@ extension ResourceTable {
                     compares: keys.map { .absent($0) }, success: [.delete(KeySpace.owner(id))])
                 return try await core.store.transact(left).succeeded ? () : nil
             }
+            for entry in [loaded.specEntry, loaded.statusEntry] { core.decoded.forget(entry.key) }
             var draft = Draft()
             draft.expect(loaded.specEntry)
             draft.expect(loaded.statusEntry)

@@ -78,9 +78,15 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
         guard let statusEntry else {
             throw CoveyError(.corrupt, "\(specEntry.key): spec without a status")
         }
-        let record = try read(specEntry) { try Resource.specFormat.decode($0) }
-        let status = try read(statusEntry) { try Resource.statusFormat.decode($0) }
+        let record = try read(specEntry, as: Resource.specFormat)
+        let status = try read(statusEntry, as: Resource.statusFormat)
         return Loaded(record: record, status: status, specEntry: specEntry, statusEntry: statusEntry)
+    }
+
+    /// Only VMs are cached: they are many, and each is read many times between two changes.
+    private func read<Body>(_ entry: StoreEntry, as format: RecordFormat<Body>) throws -> Body {
+        guard Resource.kind == VirtualMachine.kind else { return try read(entry, format.decode) }
+        return try core.decoded.value(of: entry) { try read(entry, format.decode) }
     }
 
     /// Decodes an entry, with its key in the error.
