@@ -24,6 +24,11 @@ package enum CommandLineProgram {
 
     private static func run(_ arguments: [String]) async -> Int32 {
         if let plain = ExecCommand.plain(arguments) { return await plain.execute() }
+        // The parser would first build the options of every command.
+        if arguments == ["--version"] {
+            Standard.output("\(CoveyVersion.current)\n")
+            return 0
+        }
         var command: any ParsableCommand
         do { command = try Invocation(arguments).parse() } catch { return refused(error, arguments) }
         do {

@@ -2,7 +2,8 @@
 enum TerminalText {
     /// Text that must stay on one line, such as a table cell. Marks that reorder text are escaped too.
     static func line(_ text: String) -> String {
-        escaping(text) { isControl($0) || $0.properties.isBidiControl || (0x2028...0x2029).contains($0.value) }
+        if text.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) { return text }
+        return escaping(text) { isControl($0) || $0.properties.isBidiControl || (0x2028...0x2029).contains($0.value) }
     }
 
     /// Text that keeps its line endings and tabs.
