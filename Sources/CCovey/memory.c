@@ -8,3 +8,5 @@ void covey_return_freed_memory(void) {
     mallopt(M_MMAP_THRESHOLD, THRESHOLD);
     mallopt(M_TRIM_THRESHOLD, THRESHOLD);
 }
+
+void covey_trim_heap(void) { malloc_trim(0); }

@@ -63,13 +63,12 @@ extension CoveyClient {
     ///
     /// - Parameter newName: What it is called from then on; nil is the pool's name with a number.
     package func takeMachine(
-        from pool: String, as newName: String? = nil, removeWhenStopped: Bool = false, requestID: String = requestID()
+        from pool: String, as newName: String? = nil, _ claim: PoolClaim = PoolClaim(), requestID: String = requestID()
     ) async throws -> Mutation<VirtualMachine> {
-        var message = Covey_V1_TakeFromPoolRequest()
+        var message = Covey_V1_TakeFromPoolRequest(claim)
         message.tenant = tenant
         message.requestID = requestID
         message.name = pool
-        message.removeWhenStopped = removeWhenStopped
         if let newName { message.newName = newName }
         let request = message
         return try await repeatable {

@@ -232,7 +232,7 @@ package struct Daemon: Sendable {
         }
         server.remember(registered)
 
-        var loops: [@Sendable () async throws -> Void] = []
+        var loops: [@Sendable () async throws -> Void] = [{ try await trimHeapRegularly(on: pool) }]
         if let member { loops.append { try await member.run(state, nodes: repositories.nodes) } }
         let isShared = settings.store != nil
         if isShared {

@@ -288,7 +288,7 @@ package final class AgentServer {
             hello.hostname = copy.hostname
             leaveSource()
         } done: {
-            self.note(held: false)
+            self.note(held: copy.staysFrozen)
             if asked == self.sessions { self.send(self.session.reply(GuestReply(number: number))) }
         }
     }

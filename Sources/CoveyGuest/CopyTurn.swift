@@ -21,6 +21,8 @@ final class CopyTurn {
     private var turning: String?
     /// The turn that was over last.
     private var taken: String?
+    /// The turn whose identity the VM has, while its processes stay frozen.
+    private var prepared: String?
 
     /// `hookFolder` is where the user's own programs lie.
     init(loop: EventLoop, duties: any MachineDuties, hookFolder: String) {
@@ -48,7 +50,7 @@ final class CopyTurn {
             }
             return waiting.append(done)
         }
-        guard taken == copy.turn || isHeld else {
+        guard taken == copy.turn && !copy.staysFrozen || taken != copy.turn && isHeld else {
             throw CoveyError(.conflict, "the VM's processes must be frozen before it resumes as a fork")
         }
         try duties.setClock(news.clock)
@@ -57,8 +59,10 @@ final class CopyTurn {
             duties.letGo(sharesMemory: news.sharesMemory)
             return done()
         }
-        try duties.become(copy)
+        if prepared == copy.turn { try duties.rename(as: copy) } else { try duties.become(copy) }
+        prepared = copy.turn
         became()
+        if copy.staysFrozen { return done() }
         turning = copy.turn
         waiting = [done]
         let left = CopyTurn.limit - began.duration(to: .now)

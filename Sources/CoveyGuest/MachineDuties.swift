@@ -18,6 +18,8 @@ package protocol MachineDuties: AnyObject {
     /// Takes on what a copy is told of itself, while everything is held; a repeat does the same again. Errors: what failed;
     /// nothing may be let go then.
     func become(_ copy: GuestCopy) throws(CoveyError)
+    /// Changes the host name of a VM that has become this copy under another one.
+    func rename(as copy: GuestCopy) throws(CoveyError)
     /// Lets everything go on; idempotent. `sharesMemory` is ``GuestGoingOn/sharesMemory``.
     func letGo(sharesMemory: Bool)
     /// Changes the network, and the host name where one is given. Errors: what failed.

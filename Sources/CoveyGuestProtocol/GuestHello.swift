@@ -50,6 +50,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let health = GuestAbilities(rawValue: 1 << 33)
     /// Follows ``GuestConfiguration/runtime``, and kills its processes itself when a stop's grace period ends.
     package static let runtime = GuestAbilities(rawValue: 1 << 36)
+    /// Follows ``GuestCopy/staysFrozen``.
+    package static let warmUp = GuestAbilities(rawValue: 1 << 37)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

@@ -87,6 +87,9 @@ package struct GuestCopy: Hashable, Sendable {
     package var run: Int64 = 0
     /// Whether it is the machine that it was, put back to an earlier moment: its machine id and its keys stay.
     package var isItself = false
+    /// Stops before the hooks, with the processes still frozen. A repeat without it only changes the host name, runs the
+    /// hooks and thaws. Only for agents with ``GuestAbilities/warmUp``.
+    package var staysFrozen = false
 
     /// Puts the parts together.
     package init(identity: String, hostname: String, network: GuestNetwork? = nil) {

@@ -47,6 +47,7 @@ extension GuestRequest {
                 if let network = copy.network { out.put(74) { network.encode(&$0) } }
                 if copy.run != 0 { out.put(75, signed: copy.run) }
                 if copy.isItself { out.put(76, flag: true) }
+                if copy.staysFrozen { out.put(78, flag: true) }
             }
             if news.sharesMemory { out.put(77, flag: true) }
         }
@@ -137,6 +138,7 @@ extension GuestRequest {
         if let inner = try fields.message(74) { copy.network = try GuestNetwork(inner) }
         copy.run = try fields.signed(75) ?? 0
         copy.isItself = try fields.flag(76)
+        copy.staysFrozen = try fields.flag(78)
         return copy
     }
 }

@@ -32,6 +32,7 @@ final class RecordedDuties: MachineDuties {
         record.add("become \(copy.hostname)")
         if let refusal = record.refusal { throw refusal }
     }
+    func rename(as copy: GuestCopy) { record.add("rename \(copy.hostname)") }
     func letGo(sharesMemory: Bool) { record.add(sharesMemory ? "let go, sharing" : "let go") }
     func setClock(_ time: Timestamp) throws(CoveyError) { record.add("clock \(time)") }
     func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError) {

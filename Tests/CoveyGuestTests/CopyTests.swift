@@ -54,6 +54,27 @@ struct CopyTests {
         }
     }
 
+    @Test("a warmed-up copy stays frozen, and later only takes its final name, runs the hooks and thaws")
+    func warmUp() async throws {
+        try await withAgent { agent in
+            let session = try await agent.idle()
+            try makeFolder("\(agent.folder)/fork.d")
+            try put("\(agent.folder)/fork.d/a", "#!/bin/sh\necho $COVEY_HOSTNAME >> \(agent.folder)/ran", mode: 0o755)
+            try await session.hold()
+            var early = news(CopyTests.identity, "idle")
+            early.copy?.staysFrozen = true
+            try await session.goOn(early)
+            await session.close()
+            let next = try await agent.connect()
+            #expect(next.hello.held && next.hello.hostname == "idle" && !fileExists("\(agent.folder)/ran"))
+            try await next.goOn(news(CopyTests.identity, "job"))
+            #expect(try readText("\(agent.folder)/ran") == "job\n")
+            let steps = agent.record.all.filter { !$0.hasPrefix("clock") }
+            #expect(steps == ["configure h", "hold", "reseed 3", "become idle", "reseed 3", "rename job", "let go"])
+            await #expect { try await next.goOn(early) } throws: { isConflict($0) }
+        }
+    }
+
     @Test("a copy goes down as soon as the programs of its source have ended")
     func shutdown() async throws {
         try await withAgent { agent in

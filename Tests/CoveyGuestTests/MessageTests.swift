@@ -53,7 +53,7 @@ import Testing
 
     private static var itself: GuestCopy {
         var copy = GuestCopy(identity: "", hostname: "h")
-        (copy.run, copy.isItself) = (3, true)
+        (copy.run, copy.isItself, copy.staysFrozen) = (3, true, true)
         return copy
     }
 

@@ -30,6 +30,24 @@ extension Rig {
 }
 
 @Suite("Networks on a node", .timeLimit(.minutes(10))) struct NetworkTests {
+    @Test("the source of a fork keeps its tap, and gives it back when it stops")
+    func keptOverFork() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let (machine, created) = try await rig.create("web")
+            _ = try await rig.wait(created)
+            let key = InterfaceKey(machine: machine.metadata.id, index: 0)
+            let tap = try #require(await rig.networks.tap(key))
+            let request = ForkRequest(template: Rig.ids.next(ForkTemplate.self), names: ["copy"])
+            let fork = try #require(try await rig.want(key.machine, .forkMachine) { $0.fork = request })
+            #expect(try await rig.wait(fork).status.state == .succeeded)
+            #expect(await rig.networks.tap(key) == tap)
+            try await rig.want(key.machine, .stopMachine) { $0.wanted = .stopped }
+            try await rig.wait(key.machine, "stopped") { $0?.status.phase == .stopped }
+            #expect(rig.carried.interfaces.map(\.name) == ["copy"])
+        }
+    }
+
     @Test("a machine's interfaces are carried from before its start until its run is gone, with its names")
     func life() async throws {
         try await Rig.with { rig in

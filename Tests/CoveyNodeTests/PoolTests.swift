@@ -1,7 +1,9 @@
 import CoveyModel
+import CoveyNetwork
 import CoveyNode
 import CoveyStore
 import CoveyTesting
+import Synchronization
 import Testing
 
 @Suite("Pools of machines that wait", .timeLimit(.minutes(10))) struct PoolTests {
@@ -28,7 +30,7 @@ import Testing
         }
     }
 
-    @Test("machines wait without having run, go on as who takes them wants, and are replaced, also by the next daemon")
+    @Test("idle VMs resume under the name of their claim and are replaced, also by the next daemon")
     func taken() async throws {
         try await Rig.with { rig in
             try rig.start()
@@ -38,13 +40,12 @@ import Testing
             await rig.kill()
             try rig.start()
             let taken = try #require(
-                try await rig.repositories.pools.take(pool, as: "mine", removeWhenStopped: false, requestID: "t"))
+                try await rig.repositories.pools.take(pool, as: "mine", requestID: "t"))
             #expect(try await rig.wait(taken.operation).status.state == .succeeded)
             let machine = try await rig.repositories.machines.get(taken.machine.metadata.id)
             #expect(
                 machine.status.phase == .running && !machine.status.needsIdentity && machine.metadata.labels.isEmpty)
             #expect(rig.host.guestHostname("vm-\(machine.metadata.id)-1") == "mine")
-            try await rig.repositories.pools.updateStatus(pool.metadata.id) { $0.hits += 1 }
             try await rig.eventually("another one waits") { try await waiting(rig, pool).count == 2 }
             _ = try await rig.repositories.pools.resize(pool.metadata.id, to: 1, requestID: "less")
             try await rig.eventually("one waits") { try await waiting(rig, pool).count == 1 }
@@ -59,6 +60,54 @@ import Testing
         }
     }
 
+    @Test("an idle VM has its identity and network with its processes frozen; a claim's options apply before they run")
+    func warm() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let pool = try await pool(rig, size: 1)
+            try await rig.eventually("one waits") { try await waiting(rig, pool).count == 1 }
+            let id = try #require(try await waiting(rig, pool).first).metadata.id
+            let run = "vm-\(id)-1"
+            let interface = { @Sendable in
+                rig.networks.state.withLock(\.applied).interfaces.first { $0.key.machine == id }
+            }
+            #expect(rig.host.guestIdentity(run) == "\(id)".filter { $0 != "-" })
+            #expect(rig.host.guestIsFrozen(run) && interface()?.isApart == false)
+
+            var claim = PoolClaim()
+            (claim.labels, claim.environment) = (["job": "7"], ["TOKEN": "t"])
+            (claim.ttl, claim.egress) = (.seconds(3600), .closed)
+            rig.networks.state.withLock { $0.failure = CoveyError(.failure, "nft is broken") }
+            let taken = try #require(try await rig.repositories.pools.take(pool, as: "mine", claim, requestID: "t"))
+            try await rig.wait(id, "the firewall's failure is reported") { machine in
+                machine?.status.conditions.contains { $0.message.contains("nft is broken") } == true
+            }
+            #expect(rig.host.guestIsFrozen(run), "processes must not run under the snapshot's egress policy")
+            #expect(taken.machine.metadata.labels == ["job": "7"] && taken.machine.spec.environment == ["TOKEN": "t"])
+            #expect(taken.machine.spec.expiresAt != nil)
+            #expect(try await rig.repositories.pools.get(pool.metadata.id).status.hits == 1)
+
+            rig.networks.state.withLock { $0.failure = nil }
+            #expect(try await rig.wait(taken.operation).status.state == .succeeded)
+            #expect(!rig.host.guestIsFrozen(run) && rig.host.guestHostname(run) == "mine")
+            #expect(interface()?.egress == .closed && interface()?.name == "mine")
+        }
+    }
+
+    @Test("a VM whose warm-up fails is never offered with its source's identity")
+    func failedWarmUp() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            rig.host.fail("identity", with: CoveyError(.failure, "the disk is full"))
+            let pool = try await pool(rig, size: 1)
+            try await rig.eventually("the pool reports it") {
+                try await rig.repositories.pools.get(pool.metadata.id).status.lastError?.description
+                    .contains("the disk is full") == true
+            }
+            #expect(try await waiting(rig, pool).isEmpty)
+        }
+    }
+
     @Test("when the host has booted again others wait, and nobody gets what waited before")
     func reboot() async throws {
         try await Rig.with { rig in
@@ -69,7 +118,7 @@ import Testing
             await rig.kill()
             rig.host.reboot(as: "another")
             let late = try await rig.repositories.pools.take(
-                pool, as: "late", removeWhenStopped: false, boot: "another", requestID: "t")
+                pool, as: "late", boot: "another", requestID: "t")
             #expect(late?.machine.metadata.id == nil)
             try rig.start()
             try await rig.eventually("another one waits") {

@@ -230,3 +230,10 @@ extension AsyncStream<Void> {
         try await withDeadline(.seconds(120), "reaching the step") { for await _ in self {} }
     }
 }
+
+extension NodeAgent {
+    /// Reconciles every VM now, as a resync does gradually.
+    func lookAtAll() {
+        for worker in allWorkers { worker.vm.post(Reconcile()) }
+    }
+}

@@ -137,7 +137,8 @@ struct SnapshotsTests {
         let names = try await withThrowingTaskGroup(of: String?.self) { group in
             for number in 0..<5 {
                 group.addTask {
-                    try await pools.take(pool, as: "got-\(number)", removeWhenStopped: true, requestID: "t\(number)")?
+                    try await pools.take(
+                        pool, as: "got-\(number)", PoolClaim(removeWhenStopped: true), requestID: "t\(number)")?
                         .machine.metadata.name
                 }
             }
@@ -148,11 +149,11 @@ struct SnapshotsTests {
             let machine = try await fixture.machines.get(.standard, name)
             #expect(machine.spec.pool == nil && machine.spec.wanted == .running && machine.spec.removeWhenStopped)
             let again = try await pools.take(
-                pool, as: name, removeWhenStopped: true, requestID: "t\(name.dropFirst(4))")
+                pool, as: name, PoolClaim(removeWhenStopped: true), requestID: "t\(name.dropFirst(4))")
             #expect(again?.machine.metadata.id == machine.metadata.id)
         }
         #expect(
-            await code { _ = try await pools.take(pool, as: "web", removeWhenStopped: false, requestID: "x") }
+            await code { _ = try await pools.take(pool, as: "web", requestID: "x") }
                 == .conflict)
     }
 }

@@ -31,3 +31,23 @@ extension Pool {
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: status)
     }
 }
+
+extension Covey_V1_TakeFromPoolRequest {
+    /// The fields of a claim.
+    package init(_ claim: PoolClaim) {
+        self.init()
+        (removeWhenStopped, labels, environment) = (claim.removeWhenStopped, claim.labels, claim.environment)
+        if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
+        if let egress = claim.egress { self.egress = egress.description }
+    }
+}
+
+extension PoolClaim {
+    /// Reads a request. Errors: ``ErrorCode/invalid`` naming the field.
+    package init(_ message: Covey_V1_TakeFromPoolRequest) throws(CoveyError) {
+        self.init(removeWhenStopped: message.removeWhenStopped)
+        (labels, environment) = (message.labels, message.environment)
+        if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
+        if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
+    }
+}

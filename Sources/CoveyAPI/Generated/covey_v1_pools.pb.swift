@@ -261,11 +261,39 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// Deletes the VM when it stops.
   package var removeWhenStopped: Bool = false
 
+  /// Labels of the VM.
+  package var labels: Dictionary<String,String> = [:]
+
+  /// Variables for processes that are started after the claim, added to those of the snapshot.
+  package var environment: Dictionary<String,String> = [:]
+
+  /// Deletes the VM this long after the claim.
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
+  /// The egress policy, as in NetworkSpec. It applies before the snapshot's processes resume. Default: the snapshot's.
+  package var egress: String {
+    get {_egress ?? String()}
+    set {_egress = newValue}
+  }
+  /// Returns true if `egress` has been explicitly set.
+  package var hasEgress: Bool {self._egress != nil}
+  /// Clears the value of `egress`. Subsequent reads from it will return its default value.
+  package mutating func clearEgress() {self._egress = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _newName: String? = nil
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _egress: String? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -726,7 +754,7 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -739,6 +767,10 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self._newName) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.removeWhenStopped) }()
+      case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
+      case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
       default: break
       }
     }
@@ -764,6 +796,18 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if self.removeWhenStopped != false {
       try visitor.visitSingularBoolField(value: self.removeWhenStopped, fieldNumber: 5)
     }
+    if !self.labels.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.labels, fieldNumber: 6)
+    }
+    if !self.environment.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.environment, fieldNumber: 7)
+    }
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    try { if let v = self._egress {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -773,6 +817,10 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if lhs.name != rhs.name {return false}
     if lhs._newName != rhs._newName {return false}
     if lhs.removeWhenStopped != rhs.removeWhenStopped {return false}
+    if lhs.labels != rhs.labels {return false}
+    if lhs.environment != rhs.environment {return false}
+    if lhs._ttl != rhs._ttl {return false}
+    if lhs._egress != rhs._egress {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -153,6 +153,12 @@ package final class MachineInit: MachineDuties {
         isNews = true
     }
 
+    package func rename(as copy: GuestCopy) throws(CoveyError) {
+        // The interfaces are unchanged, so only the files need the new names.
+        network = copy.network ?? network
+        try change(nil, hostname: copy.hostname)
+    }
+
     package func letGo(sharesMemory: Bool) {
         if isNews { NetworkServices.hangUp() }
         programs.release()

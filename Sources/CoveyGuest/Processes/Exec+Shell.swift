@@ -13,7 +13,8 @@ extension Exec {
                 .exhausted, "the VM has reached its limit of \(ShellServer.most) ssh connections",
                 remedy: "close some of them, or share one between sessions (ControlMaster in ssh_config)")
         }
-        let server = ShellServer(id: request.id, shell: shell, environment: defaults.environment)
+        let environment = defaults.environment.merging(request.program.environment) { $1 }
+        let server = ShellServer(id: request.id, shell: shell, environment: environment)
         var prepared = request
         prepared.program = try server.prepare()
         // Of the image's environment nothing reaches sshd itself.

@@ -69,6 +69,30 @@ package struct PoolStatus: Hashable, Codable, Sendable {
     }
 }
 
+/// What a VM gets when it is claimed from a pool, on top of its snapshot's settings.
+package struct PoolClaim: Hashable, Sendable {
+    /// Whether the daemon deletes the VM when it has stopped.
+    package var removeWhenStopped: Bool
+    /// Labels to add.
+    package var labels: [String: String] = [:]
+    /// Variables to add for the processes that are started from now on.
+    package var environment: [String: String] = [:]
+    /// How long after the claim the VM is deleted; nil is never.
+    package var ttl: Duration?
+    /// Replaces the snapshot's egress policy.
+    package var egress: EgressPolicy?
+
+    /// A claim that changes nothing else.
+    package init(removeWhenStopped: Bool = false) { self.removeWhenStopped = removeWhenStopped }
+
+    /// Changes a spec, except for its expiry.
+    package func apply(to spec: inout MachineSpec) {
+        spec.removeWhenStopped = removeWhenStopped
+        spec.environment.merge(environment) { $1 }
+        spec.egress = egress ?? spec.egress
+    }
+}
+
 extension MachineSpec {
     /// Whether its CPUs stand still until somebody takes it out of its pool.
     package var waitsInPool: Bool { pool != nil && wanted == .paused }

@@ -95,9 +95,9 @@ package final class NodeAgent: Sendable {
         try await node.overOutages { try await overlay?.load() }
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask { try await overlay?.run() }
-            group.addTask { try await self.artifacts.run { self.lookAtAll() } }
-            group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.lookAtAll() } }
-            group.addTask { try await self.volumes.run { self.lookAtAll() } }
+            group.addTask { try await self.artifacts.run { self.wakeActive() } }
+            group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.wakeActive() } }
+            group.addTask { try await self.volumes.run { self.wakeActive() } }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.services.bootTemplates.run() }
@@ -124,10 +124,10 @@ package final class NodeAgent: Sendable {
                         try await services.templates.sweep(keepingFor: listing.items)
                     }
                     hasSwept = true
-                    for machine in listing.items { wake(machine.metadata.id, &group) }
+                    wake(listing.items, &group)
                 case .updated(let machine):
                     await networks.changed(machine)
-                    wake(machine.metadata.id, &group)
+                    serve(machine.metadata.id, &group).post(Reconcile())
                 case .removed(let id):
                     await networks.removed(id)
                     workersChanged.notify()
@@ -182,7 +182,27 @@ package final class NodeAgent: Sendable {
 
     func worker(_ id: MachineID) -> MachineAccess? { workers.withLock { $0[id] } }
 
-    private func wake(_ id: MachineID, _ group: inout ThrowingDiscardingTaskGroup<any Error>) {
+    /// Reconciles listed VMs, first those that have something to do.
+    private func wake(_ machines: [VirtualMachine], _ group: inout ThrowingDiscardingTaskGroup<any Error>) {
+        var resting: [MachineContext] = []
+        for machine in machines {
+            let vm = serve(machine.metadata.id, &group)
+            let mayStart = machine.spec.startAtBoot || machine.spec.hold != nil
+            if machine.isAtRest(at: node.clock.now()), !mayStart { resting.append(vm) } else { vm.post(Reconcile()) }
+        }
+        group.addTask { [resting] in try await self.wakeGradually(resting) }
+    }
+
+    private func wakeGradually(_ vms: [MachineContext]) async throws {
+        for (index, vm) in vms.enumerated() {
+            // A worker takes about 100 KiB until it rests again, so thousands must not exist at once.
+            if index > 0, index.isMultiple(of: 32) { try await node.clock.sleep(.milliseconds(200)) }
+            vm.post(Reconcile())
+        }
+    }
+
+    /// The context of a VM, whose mailbox is served from now on.
+    private func serve(_ id: MachineID, _ group: inout ThrowingDiscardingTaskGroup<any Error>) -> MachineContext {
         let (worker, isNew) = workers.withLock { workers in
             if let worker = workers[id] { return (worker, false) }
             let vm = MachineContext(id, node: node, store: services.machines.writer(id))
@@ -190,14 +210,13 @@ package final class NodeAgent: Sendable {
             workers[id] = worker
             return (worker, true)
         }
-        guard isNew else {
-            worker.vm.post(Reconcile())
-            return
-        }
+        guard isNew else { return worker.vm }
         workersChanged.notify()
         group.addTask {
-            let hooks = [AttemptHook(worker.vm, agent: self)] + self.extraHooks(worker.vm)
-            await MachineWorker(worker.vm, services: self.services, extraHooks: hooks).run()
+            await MachineWorker.serve(worker.vm) {
+                let hooks = [AttemptHook(worker.vm, agent: self)] + self.extraHooks(worker.vm)
+                return MachineWorker(worker.vm, services: self.services, extraHooks: hooks)
+            }
             self.workers.withLock { workers in
                 if workers[id]?.vm === worker.vm { workers[id] = nil }
             }
@@ -206,11 +225,12 @@ package final class NodeAgent: Sendable {
                 try await self.deliver(operation)
             }
         }
+        return worker.vm
     }
 
-    /// Lets every worker look at its machine again.
-    package func lookAtAll() {
-        for worker in allWorkers { worker.vm.post(Reconcile()) }
+    /// Reconciles every VM that is not at rest.
+    private func wakeActive() {
+        for worker in allWorkers where !worker.vm.slot.state.isResting { worker.vm.post(Reconcile()) }
     }
 
     /// Carries operations to the workers of their machines.
@@ -288,7 +308,8 @@ package final class NodeAgent: Sendable {
     private func resync() async throws {
         while true {
             try await node.clock.sleep(node.settings.resyncInterval)
-            lookAtAll()
+            wakeActive()
+            try await wakeGradually(allWorkers.map(\.vm).filter(\.slot.state.isResting))
             guard services.host.peers != nil else { continue }
             do { try await forgetFinishedRuns() } catch let error as CoveyError {
                 node.logger.warning("cannot remove finished runs", metadata: ["error": "\(error)"])

@@ -30,6 +30,12 @@ final class Alarms: Sendable {
     /// Wakes the worker no later than an instant of the monotonic clock. A hook repeats the call in every turn.
     func wake(by instant: Duration) { state.withLock { $0.earliest = min($0.earliest ?? instant, instant) } }
 
+    /// Whether a timer is still to fire.
+    var isSet: Bool {
+        let now = clock.uptime()
+        return state.withLock { $0.scheduled != nil || $0.retry.map { $0.at > now } == true }
+    }
+
     func beginTurn() { state.withLock { $0.earliest = nil } }
 
     /// Sets the timer for this turn's earliest ``wake(by:)``.

@@ -16,6 +16,11 @@ protocol PreplanHook: MachineHook {
     func preplan() async throws
 }
 
+/// Holds state that the store does not. While it is busy, the worker of a stopped VM is kept.
+protocol StatefulHook: MachineHook {
+    var isBusy: Bool { get }
+}
+
 /// Can replace the planner's decision.
 protocol PlanHook: MachineHook {
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction
@@ -97,6 +102,7 @@ final class Hooks {
     let poststop: [any PoststopHook]
     private let observers: [any RunObserver]
     private let jobs: [any MachineJob]
+    private let stateful: [any StatefulHook]
 
     init(_ all: [any MachineHook]) {
         message = all.compactMap { $0 as? any MessageHook }
@@ -110,7 +116,10 @@ final class Hooks {
         poststop = all.reversed().compactMap { $0 as? any PoststopHook }
         observers = all.compactMap { $0 as? any RunObserver }
         jobs = all.compactMap { $0 as? any MachineJob }
+        stateful = all.compactMap { $0 as? any StatefulHook }
     }
+
+    var isBusy: Bool { jobs.contains { $0.isRunning } || stateful.contains { $0.isBusy } }
 
     func announce(_ milestone: RunMilestone, of run: ActiveRun) {
         for observer in observers { observer.observe(milestone, of: run) }

@@ -68,6 +68,12 @@ extension VirtualMachine {
         case .wait, .copyDisk, .start, .acknowledgeStart, .stop, .suspend, .fork, .pause, .resume: return false
         }
     }
+
+    /// Whether it has ended, and its node has nothing to do for it until it is changed.
+    func isAtRest(at now: Timestamp) -> Bool {
+        status.isDown && MachinePlanner().next(spec, status, presence: .none, now: now) == .nothing
+            && pendingFork == nil && status.forking == nil && pendingMigration == nil && !spec.isHighlyAvailable
+    }
 }
 
 /// Decides what to do for a machine from what is wanted and what was seen: a pure function, without clock and I/O.
@@ -119,7 +125,7 @@ package struct MachinePlanner: Sendable {
         if spec.hold != nil { return .stop(forced: spec.forceStop, because: spec.end) }
         if spec.restartRequest > status.observedRestart { return .stop(forced: spec.forceStop) }
         switch spec.wanted {
-        // In one that waits in a pool nobody can be asked: its CPUs have never run.
+        // The processes of a pool's VM are frozen, so they cannot shut down.
         case .stopped: return .stop(forced: spec.forceStop || spec.pool != nil)
         case .paused: if !paused { return .pause }
         case .running: if paused { return .resume }

@@ -18,13 +18,27 @@ struct MachineWorker {
     let actions: MachineActions
     let handover: Handover
 
-    /// Runs until the VM is deleted or rebound, or the task is cancelled. A running VMM is left running.
-    func run() async {
-        vm.post(Reconcile())
+    /// Serves a VM's mailbox until the VM is deleted or rebound, or the task is cancelled. A running VMM is left running.
+    ///
+    /// A VM at rest has no worker. Its next message creates one.
+    static func serve(_ vm: MachineContext, makeWorker: @escaping @Sendable () -> MachineWorker) async {
         for await _ in vm.mailbox.rings {
+            vm.slot.update { $0.isResting = false }
+            // A task keeps its deepest stack until it ends, so each worker gets its own.
+            async let rests = makeWorker().run()
+            guard await rests else { break }
+            vm.slot.update { $0.isResting = true }
+        }
+        vm.alarms.cancel()
+    }
+
+    /// Returns true when the VM is at rest, and false when it needs no worker again.
+    private func run() async -> Bool {
+        var rings = vm.mailbox.rings.makeAsyncIterator()
+        repeat {
             if Task.isCancelled { break }
             do {
-                try await turn()
+                if let machine = try await turn(), mayRest(machine) { return true }
             } catch is FaultInjected {
                 break
             } catch is CancellationError {
@@ -38,17 +52,24 @@ struct MachineWorker {
                 if vm.run == nil { vm.slot.update { $0.needsRecovery = true } }
                 vm.alarms.wake(after: .seconds(5))
             }
-            if vm.slot.state.isGone { break }
-        }
+        } while await vm.slot.state.isGone ? false : rings.next() != nil
         vm.alarms.cancel()
         await hooks.cancelJobs()
         let vmm = vm.run?.vmm
         await vm.slot.release()
         await vmm?.detach()
         if let vmm, vm.slot.state.isGone { await handover.finish(vmm.handle.runGeneration) }
+        return false
     }
 
-    private func turn() async throws {
+    /// Whether a new worker would know all that this one does.
+    private func mayRest(_ machine: VirtualMachine) -> Bool {
+        machine.isAtRest(at: vm.clock.now()) && vm.slot.presence == .none && !vm.slot.state.needsRecovery
+            && !vm.alarms.isSet && !hooks.isBusy
+    }
+
+    /// Returns the VM as it was last read; nil if it is gone.
+    private func turn() async throws -> VirtualMachine? {
         defer { vm.slot.changes.notify() }
         try await recovery.recoverIfNeeded()
         vm.alarms.beginTurn()
@@ -56,15 +77,17 @@ struct MachineWorker {
         try await recovery.retryAdoption()
         for hook in hooks.preplan { try await hook.preplan() }
         for _ in 0..<Self.actionsPerTurn {
-            guard let machine = try await load() else { return }
+            guard let machine = try await load() else { return nil }
             guard try await actions.perform(plan(machine), on: machine) else { break }
         }
-        guard var machine = try await load() else { return }
+        guard var machine = try await load() else { return nil }
+        if try await runner.completeHandshake(of: machine), let changed = try await load() { machine = changed }
         for hook in hooks.progress {
             if try await hook.advance(machine), let changed = try await load() { machine = changed }
         }
         for hook in hooks.reconcile { try await hook.reconcile(machine) }
         vm.alarms.endTurn()
+        return machine
     }
 
     /// Delivers all waiting messages, even if some fail. Errors: the first failure.

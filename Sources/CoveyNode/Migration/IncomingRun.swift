@@ -52,7 +52,7 @@ struct IncomingRun: Sendable {
         (launch.plan.disks[1].path, launch.plan.awaitsMigration) = (layout.tools(id), true)
         if machine.spec.isHighlyAvailable { try await heartbeat?.fence(.cover(launch.plan.processName)) }
         try await DisksHook(vm: vm, volumes: volumeDisks).prestart(&launch)
-        try await NetworkHook(vm: vm, networks: networks).prestart(&launch)
+        try await NetworkHook(vm, networks: networks).prestart(&launch)
         try await CPULimitHook(tenants: tenants).prestart(&launch)
         try await RunDirectoryHook(vm: vm).prestart(&launch)
         guard let vmm = try await driver.launch(launch.plan) as? any MigratingVMM else {

@@ -24,6 +24,8 @@ extension NodeAgent {
             return try listFolder(logs)
         }
         try await prune(recorded, of: machine)
+        var request = request
+        request.program.environment.merge(worker.vm.run?.environment ?? [:]) { own, _ in own }
         let stream = try await session.run(request)
         return try await worker.follow(request.id, session, stream, generation: generation)
     }
@@ -138,6 +140,7 @@ extension NodeAgent {
             if self.worker(machine) == nil { _ = try await self.repositories.machines.get(machine) }
             return self.worker(machine)
         }
+        if !found.vm.slot.state.hasTriedRecovery { found.vm.post(Reconcile()) }
         return try await found.vm.slot.changes.wait(limit, what) { () async -> MachineAccess? in
             found.vm.slot.state.hasTriedRecovery ? found : nil
         }

@@ -18,6 +18,7 @@ extension NodeAgent {
                 retryable: false)
         }
         let shell = GuestShell(access: access, hostKey: try await worker.hostKey())
+        let environment = worker.vm.run?.environment ?? [:]
         // One after the other: the key exchanges of many at once keep a small guest's agent from its work.
         return try await shellTurns.run(machine) {
             var tries = 0
@@ -25,7 +26,7 @@ extension NodeAgent {
                 tries += 1
                 let request = GuestExecRequest(
                     id: "\(GuestShell.idPrefix)\(id)-\(tries)",
-                    program: Program(arguments: ["sshd"], standardInput: true), shell: shell)
+                    program: Program(arguments: ["sshd"], environment: environment, standardInput: true), shell: shell)
                 do {
                     return ShellConnection(session: session, stream: try await session.run(request))
                 } catch let error as CoveyError where error.code == .deadline && tries < 3 {

@@ -64,6 +64,8 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
     package func take(
         request: Covey_V1_TakeFromPoolRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
+        let claim = try PoolClaim(request)
+        try context.validation.check(claim)
         let pool = try await pool(request.tenant, request.name)
         let requestID = context.requestID(request.requestID)
         let name =
@@ -72,19 +74,19 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
         var boot: String?
         if let node = pool.status.node { boot = try await context.repositories.nodes.get(node).status.bootID }
         let taken = try await context.repositories.pools.take(
-            pool, as: name, removeWhenStopped: request.removeWhenStopped, boot: boot, requestID: requestID)
+            pool, as: name, claim, boot: boot, requestID: requestID)
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
         if let taken {
             made = taken
         } else {
             let snapshot = try await context.repositories.snapshots.get(pool.spec.snapshot)
             var content = try await context.repositories.content(of: snapshot)
-            content.removeWhenStopped = request.removeWhenStopped
+            claim.apply(to: &content)
             made = try await context.repositories.machines.create(
-                try Tenant(named: request.tenant), name: name, spec: content,
-                node: snapshot.status.node ?? context.settings.node, requestID: requestID)
+                try Tenant(named: request.tenant), name: name, labels: claim.labels, spec: content,
+                node: snapshot.status.node ?? context.settings.node, ttl: claim.ttl, requestID: requestID)
+            try await context.repositories.pools.countWait(pool.metadata.id)
         }
-        try await context.repositories.pools.count(isHit: taken != nil, pool.metadata.id)
         var answer = Covey_V1_VirtualMachineMutation()
         answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
         answer.operation = Covey_V1_Operation(made.operation)

@@ -104,35 +104,32 @@ package struct Pools: Sendable {
     /// The pools of all tenants, and their changes.
     package func watch() -> ChangeStream<Pool> { table.watch(nil) }
 
-    /// Takes a machine that waits out of a pool and lets it go on under another name, in one transaction: of many that
-    /// ask at once, each gets one of its own.
+    /// Claims an idle VM: renames and resumes it and counts the hit, in one transaction. Concurrent callers each get their
+    /// own.
     ///
-    /// - Parameters:
-    ///   - removeWhenStopped: Whether the daemon deletes it when it has stopped.
-    ///   - boot: The present boot of its node, since what waited in an earlier one is gone; nil takes any.
+    /// - Parameter boot: The present boot of its node, since what waited in an earlier one is gone; nil takes any.
     /// - Returns: Nil where none waits, also for the repeat of a request that a machine was made for then.
     /// - Throws: ``ErrorCode/conflict`` where the name is taken.
     package func take(
-        _ pool: Pool, as name: String, removeWhenStopped: Bool, boot: String? = nil, requestID: String
+        _ pool: Pool, as name: String, _ claim: PoolClaim = PoolClaim(), boot: String? = nil, requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation)? {
-        try await take(pool, as: name, removeWhenStopped: removeWhenStopped, boot: boot, requestID: requestID) { _, _ in
-        }
+        try await take(pool, as: name, claim, boot: boot, requestID: requestID) { _, _ in }
     }
 
-    /// Counts a claim, which also tells the pool's node that one more VM is wanted.
-    package func count(isHit: Bool, _ id: PoolID) async throws {
-        _ = try await ifFound { try await updateStatus(id) { if isHit { $0.hits += 1 } else { $0.waits += 1 } } }
+    /// Counts a claim that found the pool empty.
+    package func countWait(_ id: PoolID) async throws {
+        _ = try await ifFound { try await updateStatus(id) { $0.waits += 1 } }
     }
 
     /// - Parameter also: Changes the VM further, and adds more to the transaction.
     func take(
-        _ pool: Pool, as name: String, removeWhenStopped: Bool, boot: String?, requestID: String,
+        _ pool: Pool, as name: String, _ claim: PoolClaim, boot: String?, requestID: String,
         also: (inout Loaded<VirtualMachine>, inout Draft) async throws -> Void
     ) async throws -> (machine: VirtualMachine, operation: Operation)? {
         try Names.checkLabel(name, kind: "vm")
         try Request.check(requestID)
         let (id, tenant) = (pool.metadata.id, pool.metadata.tenant)
-        let digest = RecordCoding.digest(["take", "\(id)", name, "\(removeWhenStopped)"].map { Array($0.utf8) })
+        let digest = RecordCoding.digest((["take", "\(id)", name] + claim.digestParts).map { Array($0.utf8) })
         let taken = try await core.settle("taking a VM from pool \(pool.metadata.name)") {
             () async throws -> Taken? in
             let table = machines.table
@@ -157,10 +154,18 @@ package struct Pools: Sendable {
             var loaded = try await table.load(chosen.metadata.id)
             guard loaded.resource.isReadyInPool(boot: boot), !loaded.record.spec.deleting else { return nil }
             loaded.record.spec.pool = nil
-            loaded.record.spec.removeWhenStopped = removeWhenStopped
+            claim.apply(to: &loaded.record.spec)
+            if let ttl = claim.ttl { loaded.record.spec.expiresAt = core.now().advanced(by: ttl) }
             loaded.record.spec.wantStart(cold: false)
             loaded.record.labels[Pool.label] = nil
+            loaded.record.labels.merge(claim.labels) { $1 }
             var draft = Draft()
+            // The changed status also tells the pool's node to refill it.
+            if let counted = try await ifFound({ try await self.table.load(tenant, id).loaded }) {
+                var status = counted.status
+                status.hits += 1
+                try await self.table.replace(counted, status: status, &draft)
+            }
             try await also(&loaded, &draft)
             try await machines.give(name, to: &loaded, &draft)
             draft.expect(loaded.statusEntry)
@@ -179,5 +184,15 @@ package struct Pools: Sendable {
 
     private struct Taken: Sendable {
         var pair: (machine: VirtualMachine, operation: Operation)?
+    }
+}
+
+extension PoolClaim {
+    /// What tells it from other claims. One without options has the digest that earlier versions stored.
+    fileprivate var digestParts: [String] {
+        let options =
+            labels.map { "label \($0)=\($1)" } + environment.map { "env \($0)=\($1)" }
+            + [ttl.map { "ttl \($0.wholeMilliseconds)" }, egress.map { "egress \($0)" }].compactMap(\.self)
+        return ["\(removeWhenStopped)"] + options.sorted()
     }
 }

@@ -69,20 +69,20 @@ package struct TaskQueue: Sendable {
             var boot: String?
             if let host = pool.status.node { boot = try await Nodes(core: core).get(host).status.bootID }
             let taken = try await Pools(core).take(
-                pool, as: name, removeWhenStopped: false, boot: boot, requestID: "\(requestID)/pool"
+                pool, as: name, PoolClaim(), boot: boot, requestID: "\(requestID)/pool"
             ) { machine, draft in
                 (machine.record.spec.task, machine.record.spec.placement) = (assignment, spec.placement)
                 machine.record.labels.merge(metadata.labels) { $1 }
                 try await begin(machine.record.id, &draft)
             }
-            if taken != nil { return try await Pools(core).count(isHit: true, id) }
+            if taken != nil { return }
         }
         if let id = task.spec.snapshot { try await Snapshots(core).get(id).checkUsable() }
         if let root = task.spec.root { spec.files = try await table.load(root).record.spec.machine.files }
         _ = try await Machines(core).create(
             try Tenant(metadata.tenant), name: name, labels: metadata.labels, spec: spec, node: node,
             requestID: requestID, trace: nil, also: begin)
-        if let id = task.spec.pool { try await Pools(core).count(isHit: false, id) }
+        if let id = task.spec.pool { try await Pools(core).countWait(id) }
     }
 
     /// Stores why a queued task waits, or with `isFinal` why it can never run.

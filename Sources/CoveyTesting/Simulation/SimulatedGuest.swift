@@ -106,6 +106,9 @@ extension SimulatedHost {
     /// The host name that a guest was told of; nil before.
     package func guestHostname(_ name: String) -> String? { processes[name]?.guest.hostname }
 
+    /// Whether a guest's processes are frozen.
+    package func guestIsFrozen(_ name: String) -> Bool { processes[name]?.guest.held == true }
+
     /// What a guest's probe has come to; told to its host, now and to each that comes.
     package func setHealth(_ name: String, _ health: GuestHealth) {
         change { $0.processes[name]?.guest.health = health }
@@ -180,7 +183,7 @@ package final class SimulatedSession: GuestSession {
         hello = GuestHello(
             abilities: [
                 .exec, .clock, .shutdown, .mounts, .shares, .network, .figures, .growth, .identity, .health, .hold,
-                .plugging, .fork, .copy,
+                .plugging, .fork, .copy, .warmUp,
             ],
             agentVersion: "simulated", bootID: name,
             timings: GuestBootTimings(agentStarted: .milliseconds(1), rootMounted: .milliseconds(2)),
@@ -287,7 +290,7 @@ package final class SimulatedSession: GuestSession {
         if news.copy != nil { try host.check("identity") }
         try guest { guest in
             guest.clock = news.clock
-            guest.held = false
+            guest.held = news.copy?.staysFrozen ?? false
             guest.sharesMemory = news.sharesMemory
             guard let copy = news.copy else { return }
             guest.identity = copy.identity

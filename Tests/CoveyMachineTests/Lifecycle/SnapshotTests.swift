@@ -153,8 +153,15 @@ struct SnapshotTests {
         let refused = try await host.run(["snapshot", "rm", "heat"])
         #expect(refused.code == 4 && refused.error.contains("covey pool rm ci"), "\(refused)")
         try await eventually("another one waits", within: .seconds(60)) {
-            try await host.succeed("pool", "ls").text.contains("1/1")
+            try await host.succeed("ps").text.contains("paused")
         }
+        let options = ["--label", "job=7", "-e", "TOKEN=a b", "--ttl", "1h", "--egress", "none"]
+        #expect(try await host.run(["run", "-d", "--pool", "ci", "--name", "next"] + options).code == 0)
+        #expect(try await host.succeed("exec", "next", "sh", "-c", "hostname; echo $TOKEN").text == "next\na b\n")
+        let claimed = try await host.succeed("vm", "inspect", "next", "-o", "json").text
+        for part in [#""job": "7""#, #""expiresAt""#, #""egress": "none""#] { #expect(claimed.contains(part)) }
+        try await host.succeed("vm", "rm", "-f", "next")
+        #expect(try await host.run(["run", "--pool", "ci", "--cpus", "2"]).code == 2)
         try await host.succeed("pool", "rm", "ci")
         try await host.succeed("snapshot", "rm", "heat")
         try await eventually("none waits") { try await host.succeed("vm", "ls", "-q").text.isEmpty }

@@ -3,18 +3,28 @@ internal import CoveyClient
 internal import CoveyModel
 
 extension RunCommand {
-    /// Lets a machine that waits in a pool go on, and runs the command in it.
-    func performInPool(_ pool: String) async throws -> Int32 {
-        var others = try machine.request(image: "", program: nil)
-        others.name = nil
-        let usual = try MachineOptions.parse([]).request(image: "", program: nil)
-        guard others == usual, machine.storage.file.isEmpty, machine.storage.userData == nil, machine.wait == nil,
+    /// The VM options that a claim can set. Errors: a usage error for any other.
+    private func claim() throws -> PoolClaim {
+        let asked = try machine.request(image: "", program: nil)
+        var claim = PoolClaim(removeWhenStopped: rm)
+        (claim.labels, claim.environment) = (asked.labels, asked.environment)
+        (claim.ttl, claim.egress) = (asked.ttl, asked.egress)
+        var allowed = MachineRequest(image: "")
+        (allowed.name, allowed.labels, allowed.environment) = (asked.name, asked.labels, asked.environment)
+        (allowed.ttl, allowed.egress) = (asked.ttl, asked.egress)
+        guard asked == allowed, machine.storage.file.isEmpty, machine.storage.userData == nil, machine.wait == nil,
             !dryRun
         else {
             throw ValidationError(
                 "a pool's VMs are configured by its snapshot: the only VM options allowed with --pool are "
-                    + "--name and --timeout")
+                    + "--name, --label, --env, --env-file, --ttl, --egress and --timeout")
         }
+        return claim
+    }
+
+    /// Claims a VM from a pool, and runs the command in it.
+    func performInPool(_ pool: String) async throws -> Int32 {
+        let claim = try claim()
         let arguments = try process.arguments(command, image: nil, terminal: tty)
         return try await global.connect { client in
             let program = Program(
@@ -22,7 +32,7 @@ extension RunCommand {
                 standardInput: interactive)
             guard !detach, !arguments.isEmpty else {
                 return try await makeEach { name in
-                    try await client.takeMachine(from: pool, as: name, removeWhenStopped: rm)
+                    try await client.takeMachine(from: pool, as: name, claim)
                 } finish: { taken in
                     let id = try await goOn(client, taken)
                     if !arguments.isEmpty {
@@ -33,7 +43,7 @@ extension RunCommand {
                     try await leave(client, taken)
                 }
             }
-            let taken = try await client.takeMachine(from: pool, as: machine.name, removeWhenStopped: rm)
+            let taken = try await client.takeMachine(from: pool, as: machine.name, claim)
             let id = try await goOn(client, taken)
             let ran: (code: Int32, goesOn: Bool)
             do {

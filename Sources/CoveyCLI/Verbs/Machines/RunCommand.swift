@@ -12,7 +12,8 @@ struct RunCommand: Verb {
             image replace its command and are passed to its entrypoint. A command after -- replaces the entrypoint \
             too, unless it starts with a dash. Without a command, the image's own command or init runs.
 
-            With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes.
+            With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes. Of the VM \
+            options, only --name, --label, --env, --env-file, --ttl and --egress apply.
 
             With -d and --count several VMs are created at once; if one fails, the others stay.
 

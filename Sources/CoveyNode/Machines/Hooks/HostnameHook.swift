@@ -23,14 +23,14 @@ final class HostnameHook: RunObserver, ReconcileHook {
             update?.cancel()
             guestName = hello.configured ? hello.hostname ?? "" : nil
         case .configured(let machine): guestName = machine.hostname
-        case .thawed: break
+        case .thawed(let machine): if machine.status.needsIdentity { guestName = machine.hostname }
         }
     }
 
     func reconcile(_ machine: VirtualMachine) async {
         let name = machine.hostname
         guard let run = vm.run, let session = run.session, !run.state.isPaused, !run.state.isGoingDown,
-            let known = guestName, known != name
+            !machine.spec.waitsInPool, let known = guestName, known != name
         else { return }
         let network: GuestNetwork
         do {

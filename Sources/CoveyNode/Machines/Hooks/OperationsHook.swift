@@ -2,7 +2,7 @@ internal import CoveyModel
 internal import CoveyStore
 
 /// Tracks a VM's unfinished operations, and derives their state from the VM's.
-final class OperationsHook: MessageHook, ReconcileHook {
+final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     private let vm: MachineContext
     private let snapshots: SnapshotFiles
     private var operations: [OperationID: Operation] = [:]
@@ -12,6 +12,7 @@ final class OperationsHook: MessageHook, ReconcileHook {
         self.snapshots = snapshots
     }
 
+    var isBusy: Bool { !operations.isEmpty }
     private var run: RunStateMachine? { vm.run?.state }
 
     func handle(_ message: any WorkerMessage) async throws {

@@ -52,7 +52,7 @@ final class PauseHook: ReconcileHook {
         run.setPaused(false)
         // A VM taken from a pool runs for the first time, so its start timeout begins now.
         if run.state.cpusStartedAt == nil, machine.status.needsIdentity { run.note(.cpusStarted(at: now)) }
-        if let session = run.session, session.hello.abilities.contains(.clock) {
+        if let session = run.servingSession, session.hello.abilities.contains(.clock) {
             clockUpdate?.cancel()
             clockUpdate = run.spawn { [vm] in
                 do {

@@ -19,6 +19,7 @@ final class ActiveRun: Sendable {
         var state: RunStateMachine
         var session: (any GuestSession)?
         var memory: SharedDescriptor?
+        var environment: [String: String] = [:]
         var recorders: [String: Task<Int32?, Never>] = [:]
         var tasks: [Int: Task<Void, Never>] = [:]
         var lastTask = 0
@@ -50,6 +51,12 @@ final class ActiveRun: Sendable {
     var session: (any GuestSession)? {
         get { shared.withLock { $0.session } }
         set { shared.withLock { $0.session = newValue } }
+    }
+
+    /// Variables to add to each new process, because the guest was configured as another VM.
+    var environment: [String: String] {
+        get { shared.withLock { $0.environment } }
+        set { shared.withLock { $0.environment = newValue } }
     }
 
     /// The session, once the workload has started.

@@ -47,8 +47,29 @@ struct GuestSetup {
         if !files.isEmpty { try await vm.store.updateStatus { $0.hasFiles = true } }
     }
 
+    /// Waits until the firewall and DNS reflect what a claim changed, before a copy's processes run.
+    func awaitNetworking(of machine: VirtualMachine) async throws {
+        guard machine.mayHaveForeignIdentity, !machine.spec.networks.isEmpty else { return }
+        do { try await networks.waitUntilApplied("\(vm.id)", generation: machine.metadata.generation) } catch {
+            // It is not the guest's fault, so the next session tries again.
+            throw CoveyError(.unavailable, "cannot apply the VM's network settings", cause: error)
+        }
+    }
+
+    /// Gives the guest of a pool's VM its identity and network, and leaves its processes frozen.
+    func warmUp(_ session: any GuestSession, _ machine: VirtualMachine) async throws {
+        if !session.hello.held { try await session.freeze(within: .seconds(5)) }
+        // An older agent does it all when the VM is claimed.
+        guard session.hello.abilities.contains(.warmUp), var copy = try await copy(of: machine, session) else { return }
+        copy.staysFrozen = true
+        let request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed(), copy: copy)
+        try await session.thaw(request, within: .seconds(20))
+        await networks.join(vm.id)
+    }
+
     /// Updates a guest that was configured earlier: one that was adopted, restored or reconnected.
     func resume(_ session: any GuestSession, _ run: ActiveRun, _ machine: VirtualMachine) async throws {
+        if machine.status.beganWith != nil { run.environment = machine.spec.environment }
         // The memory may have been saved without freezing the processes, and a copy must not run under that identity.
         if machine.mayHaveForeignIdentity && !session.hello.held { try await session.freeze(within: .seconds(5)) }
         if session.hello.held || machine.mayHaveForeignIdentity {
@@ -62,19 +83,24 @@ struct GuestSetup {
     private func thaw(_ session: any GuestSession, _ run: ActiveRun, _ machine: VirtualMachine) async throws {
         var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
         request.sharesMemory = try await run.sharesMemory()
-        let abilities = session.hello.abilities
-        if let identity = try newIdentity(of: machine, isSupported: abilities.contains(.fork)) {
-            let network = try await networks.guestNetwork(of: machine, abilities)
-            var copy = GuestCopy(identity: identity, hostname: machine.hostname, network: network)
-            copy.run = machine.status.runGeneration
-            copy.isItself = machine.isItsOwnOrigin
-            request.copy = copy
-        }
+        request.copy = try await copy(of: machine, session)
         request.clock = vm.clock.now()
+        let sent = vm.clock.uptime()
         try await session.thaw(request, within: .seconds(30))
         // A starved guest reads the request late, when its time is stale.
-        try await session.setClock(vm.clock.now())
+        if vm.clock.uptime() - sent > .milliseconds(100) { try await session.setClock(vm.clock.now()) }
         hooks.announce(.thawed(machine), of: run)
+    }
+
+    /// Who a restored guest is to become; nil if it is that VM already.
+    private func copy(of machine: VirtualMachine, _ session: any GuestSession) async throws -> GuestCopy? {
+        let abilities = session.hello.abilities
+        guard let identity = try newIdentity(of: machine, isSupported: abilities.contains(.fork)) else { return nil }
+        let network = try await networks.guestNetwork(of: machine, abilities)
+        var copy = GuestCopy(identity: identity, hostname: machine.hostname, network: network)
+        copy.run = machine.status.runGeneration
+        copy.isItself = machine.isItsOwnOrigin
+        return copy
     }
 
     /// The machine id for a guest whose disk still has another VM's; nil if it needs none.

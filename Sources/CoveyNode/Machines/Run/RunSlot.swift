@@ -13,6 +13,8 @@ final class RunSlot: Sendable {
         var hasTriedRecovery = false
         /// Whether the VM was deleted or rebound.
         var isGone = false
+        /// Whether the VM has no worker until its next message.
+        var isResting = true
     }
 
     /// Notified after each turn, and when the guest becomes usable or unusable.

@@ -184,7 +184,8 @@ final class RunStarter {
     }
 
     private func resume(_ vmm: any RunningVMM, _ launch: Launch) async throws {
-        let staysPaused = launch.machine.spec.waitsInPool
+        // Restored memory is warmed up with its processes frozen. A boot would start them.
+        let staysPaused = launch.machine.spec.waitsInPool && launch.restored == nil
         let run = runner.attach(
             vmm, generation: launch.plan.runGeneration, isPaused: staysPaused,
             memory: launch.restored?.template == nil ? nil : launch.restored?.memory)

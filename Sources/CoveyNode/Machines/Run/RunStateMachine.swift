@@ -44,6 +44,10 @@ struct RunStateMachine: Sendable {
         case cpusStarted(at: Duration)
         case paused(Bool)
         case agentConnected(version: String?, startup: Duration?)
+        /// The guest of a pool's VM is ready to be claimed, with its processes still frozen.
+        case warmedUp
+        /// A warm VM was claimed, which begins its start.
+        case claimed
         case awaits(GuestReadiness?)
         case setupFailed(CoveyError)
         case readyNotStored
@@ -95,6 +99,8 @@ struct RunStateMachine: Sendable {
     private(set) var exitCode: Int32?
     private(set) var notReadyReason: String?
     private(set) var isUnhealthy = false
+    /// Whether the handshake is waiting for the VM to be claimed from its pool.
+    private(set) var isWarm = false
     /// Whether a job is saving the memory.
     private(set) var isSaving = false
     private(set) var setupError: CoveyError?
@@ -148,6 +154,8 @@ struct RunStateMachine: Sendable {
             guard agentConnectedAt == nil else { return }
             agentConnectedAt = now
             agentStartup = startup
+        case .warmedUp: isWarm = true
+        case .claimed: (isWarm, cpusStartedAt, pausedFor, agentConnectedAt) = (false, now, .zero, now)
         case .awaits(let readiness): awaited = readiness
         case .setupFailed(let error): setupError = error
         case .readyNotStored: if case .ready(let since) = stage { stage = .serving(since: since) }

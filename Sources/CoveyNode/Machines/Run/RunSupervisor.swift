@@ -72,6 +72,15 @@ final class RunSupervisor {
         return false
     }
 
+    /// Thaws the guest of a warm VM that has left its pool. Returns whether it did.
+    func completeHandshake(of machine: VirtualMachine) async throws -> Bool {
+        guard let run = vm.run, run.state.isWarm, !run.state.isPaused, !machine.spec.waitsInPool else { return false }
+        run.note(.claimed)
+        // Without a session, the next one does it.
+        if run.session != nil { try await connected(run) }
+        return true
+    }
+
     // MARK: Effects
 
     private func send(_ event: RunStateMachine.Event, to run: ActiveRun) async throws {
@@ -221,6 +230,12 @@ final class RunSupervisor {
         if let problem = hello.problem { throw problem }
         // A VM that was stopped while it booted never starts its workload.
         if !hello.configured, run.state.stop != nil { return try await repeatShutdown(session, run) }
+        if hello.configured, machine.spec.waitsInPool, !run.state.isServing {
+            try await setup.warmUp(session, machine)
+            return run.note(.warmedUp)
+        }
+        if run.state.isWarm { run.note(.claimed) }
+        try await setup.awaitNetworking(of: machine)
         let workload = try await setup.workload(of: machine, hello.abilities)
         run.note(.awaits(workload.readiness))
         if hello.configured {
@@ -232,7 +247,8 @@ final class RunSupervisor {
         if machine.status.needsIdentity { try await vm.store.updateStatus { $0.needsIdentity = false } }
         if case .program = workload.purpose { run.record(channels.channel(vm.id, mainExecID), session) }
         guard hello.configured else { return }
-        let execs = try await session.execs().map(\.id)
+        // A guest that has just become a copy has dropped the execs of its source.
+        let execs = machine.status.needsIdentity && unfinished.isEmpty ? [] : try await session.execs().map(\.id)
         for exec in execs where exec != mainExecID && !exec.hasPrefix(GuestShell.idPrefix) {
             run.record(channels.channel(vm.id, exec), session)
         }

@@ -52,6 +52,14 @@ package struct MachineValidation: Sendable {
         try check(labels: change.labels)
     }
 
+    /// Validates the options of a claim from a pool.
+    func check(_ claim: PoolClaim) throws(CoveyError) {
+        try check(labels: claim.labels)
+        try check(environment: claim.environment)
+        try claim.egress?.check()
+        if let ttl = claim.ttl { try MachineLife.check(ttl, "--ttl") }
+    }
+
     /// Validates every option of a spec.
     ///
     /// Errors: ``ErrorCode/invalid`` naming the field; ``ErrorCode/exhausted`` for more memory than the host has.
