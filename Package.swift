@@ -319,7 +319,7 @@ let benchmarks: [Target] = [
         name: "covey-bench",
         dependencies: [
             "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
-            "CoveyStore", "CoveyControl", "CoveyScheduler",
+            "CoveyStore", "CoveyControl", "CoveyScheduler", "CoveyHostNetwork",
             "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging, protobuf,
             grpcProtobuf, asyncHTTPClient, nioCore, nioHTTP1, nioSSL,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)

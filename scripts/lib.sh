@@ -162,13 +162,8 @@ build_programs() {
     [ "$build" != test ] || folder=.build-test/release
     if [ "$build" = release ]; then
         say "build (about 26 minutes on 2 cores the first time)"
-        # The two static programs come one after the other: a build of all would link the daemon statically, too.
-        for program in covey covey-guard covey-guest; do
-            say "build $program"
-            COVEY_ONLY=covey,covey-guard,covey-guest swift build -c release --static-swift-stdlib \
-                --product "$program" 2>&1 | build_log ||
-                fail "$program could not be built" "the lines above say why; about 4 GB of memory and disk are needed"
-        done
+        scripts/build-release 2>&1 | build_log ||
+            fail "the build failed" "the lines above say why; about 4 GB of memory and disk are needed"
         if [ -n "${SUDO_UID:-}" ]; then chown -R "$SUDO_UID:${SUDO_GID:-0}" .build Package.resolved; fi
     fi
     for program in covey covey-guard covey-guest; do

@@ -2,6 +2,7 @@
 import json
 import statistics
 import subprocess
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 from datetime import datetime, timezone
 
@@ -49,6 +50,17 @@ def against(name, ours, theirs, unit, reference, **more):
     """A figure of interleaved pairs: the ratio is the median of the pairs' ratios."""
     ratio = statistics.median(a / b for a, b in zip(ours, theirs))
     return Figure(name, statistics.median(ours), spread(ours), unit, ratio=ratio, reference=reference, **more)
+
+
+def percentiles(
+    name: str, ours: Sequence[float], theirs: Sequence[float], reference: str, goal: str = ""
+) -> list[Figure]:
+    """The p50 and p90 of times in milliseconds, each against the same percentile of the reference."""
+    figures = []
+    for percent in (50, 90):
+        own, other = (sorted(times)[(len(times) * percent + 99) // 100 - 1] for times in (ours, theirs))
+        figures.append(against(f"{name}-p{percent}", [own], [other], "ms", reference, goal=goal))
+    return figures
 
 
 def commit():

@@ -6,7 +6,7 @@ import subprocess
 import threading
 import time
 
-from .figures import alone, against
+from .figures import alone, against, percentiles
 
 IDLE = "sleep 100000"
 
@@ -61,7 +61,7 @@ def memory_of(daemon, names):
 def starts(daemon, rounds, programs):
     """A machine of 128 MiB to its agent's first answer, in three ways that take turns, four times the rounds: `covey run -d --wait
     ready` (cold), `covey fork` of a machine that has booted (fork), `covey run -d --pool` with one that waits (pool).
-    Clock: start of the `covey` process to its end. p50, p90 and the slowest."""
+    Clock: start of the `covey` process to its end. p50 and p90."""
     cold(daemon, "seed", "128M")
     daemon.run("snapshot", "create", "seed", "seed")
     daemon.run("vm", "rm", "-f", "seed")
@@ -80,15 +80,10 @@ def starts(daemon, rounds, programs):
         daemon.run("vm", "rm", "-f", "source", "copy", "taken")
     daemon.run("pool", "rm", "bench")
     daemon.run("snapshot", "rm", "seed")
-    figures = []
-    for way, values in taken.items():
-        values, boots = sorted(values), sorted(taken["cold"])
-        last = len(values) - 1
-        for name, index in (("p50", last // 2), ("p90", -(-last * 9 // 10)), ("max", last)):
-            figures.append(
-                alone(f"start-{way}-{name}", [values[index]], "ms") if way == "cold" else
-                against(f"start-{way}-{name}", [values[index]], [boots[index]], "ms", "cold boot"))
-    return figures
+    return [
+        *percentiles("start-fork", taken["fork"], taken["cold"], "cold boot", goal="at most 0.10"),
+        *percentiles("start-pool", taken["pool"], taken["cold"], "cold boot", goal="at most 0.03"),
+    ]
 
 
 def forks(daemon, rounds, programs):

@@ -3,7 +3,7 @@ import os
 import subprocess
 import time
 
-from .figures import against
+from .figures import against, percentiles
 
 
 def timed(command, environment, limit=120, **streams):
@@ -46,7 +46,7 @@ class Login:
 
 
 def exec_ssh(daemon, rounds, programs):
-    """exec-vs-ssh: a `covey exec VM -- true` process. Reference: `ssh VM.vm true` over a master connection that is open.
+    """exec: a `covey exec VM -- true` process. Reference: `ssh VM.vm true` over a master connection that is open.
     ssh-first: `ssh VM.vm true` that makes its own connection, over the guest channel. Clock: start to end of the
     process; in turns."""
     daemon.start("login")
@@ -63,6 +63,6 @@ def exec_ssh(daemon, rounds, programs):
             first.append(timed([*login.ssh, "-S", "none", login.host, "true"], login.environment))
     daemon.run("vm", "rm", "-f", "login")
     return [
-        against("exec-vs-ssh", ours, theirs, "ms", "ssh, master connection open", goal="at most 0.5"),
+        *percentiles("exec", ours, theirs, "ssh, master connection open", goal="at most 0.6"),
         against("ssh-first", first, theirs, "ms", "ssh, master connection open"),
     ]

@@ -12,6 +12,7 @@ from .access import access, flood
 from .cluster import failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
+from .density import interfaces, stopped_vms
 from .figures import alone, against
 from .forks import fork_many, forks, snapshot_pause, starts
 from .http_api import http
@@ -280,6 +281,8 @@ SUITES = {
     "forks": (forks, True, False),
     "fork-many": (fork_many, True, False),
     "snapshot-pause": (snapshot_pause, True, False),
+    "stopped-vms": (stopped_vms, False, False),
+    "interfaces": (interfaces, False, True),
     "create-rate": (create_rate, False, True),
     "disk-strategies": (disk_strategies, False, False),
     "pull": (pull, True, False),

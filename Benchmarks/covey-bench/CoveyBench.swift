@@ -32,6 +32,10 @@ enum CoveyBench {
             case ("names-serve", 2):
                 try await NamesServe(port: try number(arguments[1]), names: try number(arguments[2])).run()
                 answer = [:]
+            case ("interfaces", 3):
+                answer = try await InterfaceCost(
+                    directory: arguments[1], others: try number(arguments[2]), rounds: try number(arguments[3])
+                ).run()
             case ("store", 2):
                 answer = try await StoreWork(place: arguments[1], rounds: try number(arguments[2])).run()
             case ("watch-fanout", 3):
@@ -74,7 +78,7 @@ enum CoveyBench {
                     .invalid, "unknown arguments",
                     remedy: """
                         covey-bench create-rate FOLDER CREATIONS PAIRS | exec-rate SOCKET VM CALLS PAIRS \
-                        | sessions SOCKET VM COUNT ROUNDS \
+                        | sessions SOCKET VM COUNT ROUNDS | interfaces DIRECTORY OTHERS ROUNDS \
                         | names-serve PORT NAMES | names-load PORT NAMES QUESTIONS \
                         | store PLACE ROUNDS | watch-fanout PLACE WATCHERS ROUNDS \
                         | scheduler NODES ROUNDS | placements ADDRESS VMS ROUNDS \
