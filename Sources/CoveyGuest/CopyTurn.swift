@@ -62,7 +62,11 @@ final class CopyTurn {
         if prepared == copy.turn { try duties.rename(as: copy) } else { try duties.become(copy) }
         prepared = copy.turn
         became()
-        if copy.staysFrozen { return done() }
+        if copy.staysFrozen {
+            // Thawing runs much of the same code, which an emulator now has translated.
+            try duties.hold()
+            return done()
+        }
         turning = copy.turn
         waiting = [done]
         let left = CopyTurn.limit - began.duration(to: .now)

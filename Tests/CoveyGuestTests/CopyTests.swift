@@ -70,7 +70,8 @@ struct CopyTests {
             try await next.goOn(news(CopyTests.identity, "job"))
             #expect(try readText("\(agent.folder)/ran") == "job\n")
             let steps = agent.record.all.filter { !$0.hasPrefix("clock") }
-            #expect(steps == ["configure h", "hold", "reseed 3", "become idle", "reseed 3", "rename job", "let go"])
+            #expect(
+                steps == ["configure h", "hold", "reseed 3", "become idle", "hold", "reseed 3", "rename job", "let go"])
             await #expect { try await next.goOn(early) } throws: { isConflict($0) }
         }
     }

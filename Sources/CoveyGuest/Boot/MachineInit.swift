@@ -162,6 +162,8 @@ package final class MachineInit: MachineDuties {
     package func letGo(sharesMemory: Bool) {
         if isNews { NetworkServices.hangUp() }
         programs.release()
+        // Moving a process waits for the kernel's RCU, which need not delay the reply.
+        loop.post { [programs] in programs.ungroup() }
         if isNews { NetworkServices.reload() }
         isNews = false
         self.sharesMemory = sharesMemory

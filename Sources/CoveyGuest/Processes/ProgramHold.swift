@@ -9,6 +9,7 @@ final class ProgramHold {
     private static let patience = Duration.seconds(2)
 
     private let tree: String
+    private var isHeld = false
 
     /// `tree` is where the control groups are to be seen.
     init(tree: String = "/run/covey/groups") { self.tree = tree }
@@ -19,6 +20,7 @@ final class ProgramHold {
     ///
     /// - Parameter besideInit: Whether PID 1 is another one, which is held too.
     func hold(besideInit: Bool) throws(CoveyError) {
+        isHeld = true
         do throws(SystemError) {
             try prepare()
             try collect(besideInit: besideInit)
@@ -26,6 +28,7 @@ final class ProgramHold {
             try awaitFrozen()
         } catch {
             release()
+            ungroup()
             let code: ErrorCode = error.isErrno(ETIMEDOUT) ? .deadline : .failure
             throw CoveyError(code, "cannot freeze the VM's processes: \(error)")
         }
@@ -33,8 +36,13 @@ final class ProgramHold {
 
     /// Lets all go on; idempotent.
     func release() {
-        guard fileExists(tree) else { return }
-        thaw()
+        isHeld = false
+        if fileExists(tree) { thaw() }
+    }
+
+    /// Returns the processes that had no cgroup of their own to the root, unless they are frozen again.
+    func ungroup() {
+        guard !isHeld else { return }
         attempt { () throws(SystemError) in
             let held = "\(tree)/\(Self.held)"
             guard fileExists(held) else { return }

@@ -71,11 +71,14 @@ enum PeerCredentials {
     /// `SO_PEERGROUPS` (socket.h of Linux 4.13 and later): the further groups that the peer had when it connected. Nil where
     /// the kernel does not say.
     private static func peerGroups(_ socket: NIOBSDSocket.Handle) -> [UInt32]? {
-        // The kernel's own bound, NGROUPS_MAX.
-        var groups = [UInt32](repeating: 0, count: 65_536)
-        var size = socklen_t(groups.count * MemoryLayout<UInt32>.stride)
-        guard getsockopt(socket, SOL_SOCKET, 59, &groups, &size) == 0 else { return nil }
-        return Array(groups.prefix(Int(size) / MemoryLayout<UInt32>.stride))
+        // The second is the kernel's own bound, NGROUPS_MAX. Clearing that much takes half a millisecond.
+        for capacity in [256, 65_536] {
+            var groups = [UInt32](repeating: 0, count: capacity)
+            var size = socklen_t(groups.count * MemoryLayout<UInt32>.stride)
+            guard getsockopt(socket, SOL_SOCKET, 59, &groups, &size) == 0 else { continue }
+            return Array(groups.prefix(Int(size) / MemoryLayout<UInt32>.stride))
+        }
+        return nil
     }
 
     /// Puts the stamp before everything else in a call's pipeline.

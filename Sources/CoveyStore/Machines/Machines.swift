@@ -167,25 +167,24 @@ package struct Machines: Sendable {
     /// The machines bound to a node.
     package func list(node: NodeID) async throws -> Listing<VirtualMachine> {
         let (bindings, revision) = try await core.store.list(KeySpace.bindings(node))
-        var listing = Listing<VirtualMachine>(items: [], setAside: [], revision: revision)
+        var wanted: [(tenant: String, id: MachineID)] = []
+        var (bindingOfSpec, setAside) = ([StoreKey: StoreKey](), [SetAside]())
         for binding in bindings {
             guard let id = KeySpace.boundMachine(binding.key) else {
-                listing.setAside.append(SetAside(key: binding.key, reason: "unrecognized key"))
+                setAside.append(SetAside(key: binding.key, reason: "unrecognized key"))
                 continue
             }
             do {
-                let record = try table.read(binding) { try BindingRecord.format.decode($0) }
-                listing.items.append(try await table.load(record.tenant, id).loaded.resource)
-            } catch let error as CoveyError {
-                switch error.code {
-                // Removed since the bindings were read.
-                case .notFound: continue
-                case .corrupt: listing.setAside.append(SetAside(key: binding.key, reason: error.description))
-                case _: throw error
-                }
+                let tenant = try table.read(binding) { try BindingRecord.format.decode($0) }.tenant
+                wanted.append((tenant, id))
+                bindingOfSpec[KeySpace.spec(tenant, id)] = binding.key
+            } catch let error as CoveyError where error.code == .corrupt {
+                setAside.append(SetAside(key: binding.key, reason: error.description))
             }
         }
-        return listing
+        let loaded = try await table.load(all: wanted)
+        setAside += loaded.setAside.map { SetAside(key: bindingOfSpec[$0.key] ?? $0.key, reason: $0.reason) }
+        return Listing(items: loaded.found.map(\.resource), setAside: setAside, revision: revision)
     }
 
     /// The machine's uid slot on its node, from 0; its own as long as the machine exists.

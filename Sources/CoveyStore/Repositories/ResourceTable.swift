@@ -178,12 +178,12 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
             let names = page.entries.compactMap { entry in
                 Identifier<Resource>(entry.text).map { (id: $0, name: String(KeySpace.last(entry.key))) }
             }
-            let found = try await load(all: names.map { ("\(tenant)", $0.id) }).found.filter { loaded in
-                labels.allSatisfy { loaded.record.labels[$0] == $1 }
-            }
+            var found = try await load(all: names.map { ("\(tenant)", $0.id) }).found
+            for (key, value) in labels { found.removeAll { $0.record.labels[key] != value } }
             let taken = found.prefix(limit - items.count)
             items += taken.map(\.resource)
-            last = names.first { $0.id == taken.last?.resource.metadata.id }?.name ?? last
+            let lastID = taken.last?.record.id
+            last = names.last { $0.id == lastID }?.name ?? last
             from = taken.count < found.count ? start : page.next
         }
         return (items, from == nil ? "" : last)

@@ -38,7 +38,9 @@ extension RunCommand {
                     if !arguments.isEmpty {
                         _ = try await client.exec(id, program, detach: true, id: CoveyClient.requestID()) { _ in }
                     }
-                    try global.printed.mutated(try await client.machine(id), name: taken.subject.metadata.name)
+                    let printsRecord = [.json, .yaml].contains(global.printed.format)
+                    let now = printsRecord ? try await client.machine(id) : taken.subject
+                    try global.printed.mutated(now, name: taken.subject.metadata.name)
                 } leave: { taken in
                     try await leave(client, taken)
                 }
