@@ -9,7 +9,7 @@ from pathlib import Path
 
 from .daemon import Daemon
 from .figures import Figure, alone, percentiles
-from .forks import timed
+from .forks import timed, until
 from .stores import milliseconds
 
 STOPPED = 1000
@@ -24,8 +24,9 @@ def stopped_vms(_: None, rounds: int, programs: str) -> list[Figure]:
             for batch in range(STOPPED // BATCH):
                 options = ["--no-start", "--count", str(BATCH), "--name", f"batch{batch}"]
                 daemon.run("run", "-d", *options, "busybox", limit=300)
-            if len(daemon.run("ps", "-a", "-q").split()) != STOPPED:
-                raise SystemExit("error: not all VMs were created")
+            until("all VMs are stopped", lambda: daemon.run("ps", "-a").count(" stopped ") == STOPPED)
+            # The daemon is still finishing their operations.
+            time.sleep(5)
             pairs = [(timed(daemon, "ps", "-a")[0], timed(daemon, "version")[0]) for _ in range(4 * rounds)]
             # The daemon returns free memory to the kernel every ten seconds.
             time.sleep(12)

@@ -45,17 +45,19 @@ extension CoveyClient {
 
     /// All machines with the labels, by name.
     package func listMachines(labels: [String: String] = [:]) async throws -> [VirtualMachine] {
-        try await pages { token in
+        let conversions = try await pages { token in
             var message = Covey_V1_ListVirtualMachinesRequest()
             message.tenant = tenant
             message.labels = labels
             message.pageToken = token
             let answer = try await machines.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try VirtualMachine(item) },
-                answer.nextPageToken
-            )
+            // A page is converted while the daemon reads the next.
+            let conversion = Task { try answer.items.map { try VirtualMachine($0) } }
+            return ([conversion], answer.nextPageToken)
         }
+        var all: [VirtualMachine] = []
+        for conversion in conversions { all += try await conversion.value }
+        return all
     }
 
     /// Tells `body` of the machines (or the one named) that there are, ``MachineEvent/synced``, and each change, until

@@ -141,6 +141,10 @@ enum StoreFile {
         configuration.busyMode = .timeout(5)
         configuration.maximumReaderCount = 4
         configuration.label = "covey-store"
+        configuration.prepareDatabase { db in
+            // A reader drops its page cache after every commit, so the default of 2 MiB each is mostly wasted.
+            if db.configuration.readonly { try db.execute(sql: "PRAGMA cache_size = -256") }
+        }
         return configuration
     }
 

@@ -17,13 +17,19 @@ struct Table {
     /// The text; the last column is not padded.
     var text: String {
         let all = [heads] + rows.map { $0.map(TerminalText.line) }
-        let widths = heads.indices.map { column in all.map { $0[column].count }.max() ?? 0 }
-        return all.map { row in
-            let cells = row.enumerated().map { column, cell in
-                column == row.count - 1 ? cell : cell + String(repeating: " ", count: widths[column] - cell.count)
+        let lengths = all.map { $0.map(\.count) }
+        let widths = heads.indices.map { column in lengths.lazy.map { $0[column] }.max() ?? 0 }
+        var text = ""
+        for (row, lengths) in zip(all, lengths) {
+            for (column, cell) in row.enumerated() {
+                text += cell
+                if column < row.count - 1 {
+                    text += String(repeating: " ", count: widths[column] - lengths[column] + 2)
+                }
             }
-            return cells.joined(separator: "  ") + "\n"
-        }.joined()
+            text += "\n"
+        }
+        return text
     }
 }
 

@@ -33,6 +33,19 @@ struct LinkPlan: Sendable {
         var needsOwner: Bool
     }
 
+    /// What only one interface can have.
+    private enum Claim: Hashable {
+        case key(InterfaceKey)
+        case mac(NetworkID, MACAddress)
+        case address(NetworkID, IPAddress)
+
+        static func all(of interface: HostedInterface) -> [Claim] {
+            let addresses = [IPAddress.v4(interface.address), interface.address6.map(IPAddress.v6)].compactMap(\.self)
+            return [.key(interface.key), .mac(interface.network, interface.mac)]
+                + addresses.map { .address(interface.network, $0) }
+        }
+    }
+
     /// Bridges of the state's networks.
     var bridges: [Bridge] = []
     /// Taps of the state's interfaces.
@@ -63,19 +76,24 @@ struct LinkPlan: Sendable {
         }
         let carried = Dictionary(bridges.map { ($0.network.id, $0.network) }) { first, _ in first }
         let failed = Set(problems.map(\.network))
+        let linksOfInterface = Dictionary(grouping: links, by: names.interface)
+        var holders: [Claim: String] = [:]
         for interface in state.interfaces {
+            let own = linksOfInterface[interface.key] ?? []
             guard let network = carried[interface.network] else {
                 if !failed.contains(interface.network) {
                     problems.append(LinkPlan.without(interface))
                 }
-                used.formUnion(links.filter { names.interface($0) == interface.key }.map(\.index))
+                used.formUnion(own.map(\.index))
                 continue
             }
-            if let problem = LinkPlan.twin(of: interface, in: taps.map(\.interface)) {
-                problems.append(problem)
+            let claims = Claim.all(of: interface)
+            if let holder = claims.compactMap({ holders[$0] }).first {
+                problems.append(LinkPlan.conflict(of: interface, with: holder))
                 continue
             }
-            let tap = LinkPlan.tap(interface, network, links, names)
+            for claim in claims { holders[claim] = interface.name }
+            let tap = LinkPlan.tap(interface, network, own.filter(\.isTap), names)
             if let existing = tap.existing { used.insert(existing.index) }
             taps.append(tap)
         }
@@ -136,9 +154,8 @@ struct LinkPlan: Sendable {
     }
 
     private static func tap(
-        _ interface: HostedInterface, _ network: HostedNetwork, _ links: [HostLink], _ names: HostNames
+        _ interface: HostedInterface, _ network: HostedNetwork, _ its: [HostLink], _ names: HostNames
     ) -> Tap {
-        let its = links.filter { $0.isTap && names.interface($0) == interface.key }
         let existing = its.first { $0.hasCarrier } ?? its.first { names.number($0.name) != nil } ?? its.first
         return Tap(
             interface: interface, bridge: names.bridge(network.id), mtu: network.spec.mtu, existing: existing,
@@ -161,18 +178,11 @@ struct LinkPlan: Sendable {
         }
     }
 
-    private static func twin(of interface: HostedInterface, in others: [HostedInterface]) -> NetworkProblem? {
-        let twin = others.first { other in
-            other.key == interface.key
-                || other.network == interface.network
-                    && (other.address == interface.address || other.mac == interface.mac
-                        || interface.address6 != nil && other.address6 == interface.address6)
-        }
-        guard let twin else { return nil }
-        return NetworkProblem(
+    private static func conflict(of interface: HostedInterface, with holder: String) -> NetworkProblem {
+        NetworkProblem(
             key: interface.key, network: interface.network,
             error: CoveyError(
-                .conflict, "an address of vm \(interface.name) belongs to vm \(twin.name)",
+                .conflict, "an address of vm \(interface.name) belongs to vm \(holder)",
                 resource: ResourceReference("vm", interface.name)))
     }
 
