@@ -192,17 +192,29 @@ import Testing
         }
     }
 
-    @Test("a stream that would never end is ended by the server's stop")
+    @Test("streams that would never end are ended by the server's stop, and none is reported as cancelled")
     func stops() async throws {
         try await TestServer.with { test in
             try await test.addMachine("web")
-            let error = await failure {
-                try await test.call { client in
-                    try await client.logs("web", follow: true) { _ in test.server.beginShutdown() }
+            let streams = 32
+            let open = Mutex(0)
+            let opened: @Sendable () -> Void = {
+                let count = open.withLock { count in
+                    count += 1
+                    return count
+                }
+                if count == streams { test.server.beginShutdown() }
+            }
+            await withTaskGroup { group in
+                for _ in 0..<streams {
+                    group.addTask {
+                        let error = await failure {
+                            try await test.call { try await $0.logs("web", follow: true) { _ in opened() } }
+                        }
+                        #expect(error?.code == .unavailable && error?.message == "the covey daemon is stopping")
+                    }
                 }
             }
-            #expect(error?.code == .unavailable)
-            #expect(error?.message == "the covey daemon is stopping")
         }
     }
 }

@@ -170,6 +170,8 @@ package struct CallChain: ServerInterceptor {
             }
             group.addTask {
                 try await context.cancellation.cancelled
+                // The transport also cancels its calls when the server shuts down.
+                if shutdown.isRaised { throw CallChain.stopping }
                 throw CoveyError(.cancelled, "the client disconnected or its deadline expired")
             }
             group.addTask {
