@@ -155,11 +155,11 @@ struct SnapshotTests {
         try await eventually("another one waits", within: .seconds(60)) {
             try await host.succeed("ps").text.contains("paused")
         }
-        let options = ["--label", "job=7", "-e", "TOKEN=a b", "--ttl", "1h", "--egress", "none"]
+        let options = ["--label", "job=7", "-e", "TOKEN=a b", "--ttl", "1h", "--egress", "closed"]
         #expect(try await host.run(["run", "-d", "--pool", "ci", "--name", "next"] + options).code == 0)
         #expect(try await host.succeed("exec", "next", "sh", "-c", "hostname; echo $TOKEN").text == "next\na b\n")
         let claimed = try await host.succeed("vm", "inspect", "next", "-o", "json").text
-        for part in [#""job": "7""#, #""expiresAt""#, #""egress": "none""#] { #expect(claimed.contains(part)) }
+        for part in [#""job": "7""#, #""expiresAt""#, #""egress": "closed""#] { #expect(claimed.contains(part)) }
         try await host.succeed("vm", "rm", "-f", "next")
         #expect(try await host.run(["run", "--pool", "ci", "--cpus", "2"]).code == 2)
         try await host.succeed("pool", "rm", "ci")
