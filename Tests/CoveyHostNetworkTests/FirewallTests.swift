@@ -265,7 +265,7 @@ import Testing
     {
         try await Host.with { host in
             let plan = FirewallPlan([], names: host.names, hasIPv6: true)
-            let script = FirewallScript.text(plan, from: FirewallContents(), anew: true)
+            let script = FirewallScript.text(plan, from: FirewallContents(), recreates: true)
             let hide = "[ ! -e /etc/protocols ] || mount --bind /dev/null /etc/protocols"
             _ = try await host.output("unshare", ["--mount", "sh", "-ec", "\(hide); nft -c -f -"], input: script)
         }

@@ -59,9 +59,9 @@ final class Firewall: Sendable {
 
     private func rewrite(_ plan: FirewallPlan) throws {
         let contents = try contents()
-        let changed = FirewallScript.text(plan, from: contents, anew: false)
+        let changed = FirewallScript.text(plan, from: contents, recreates: false)
         if try contents.isCurrent && HostProgram.nft.run(["-f", "-"], input: Array(changed.utf8)).isSuccess { return }
-        let whole = FirewallScript.text(plan, from: contents, anew: true)
+        let whole = FirewallScript.text(plan, from: contents, recreates: true)
         let output = try HostProgram.nft.run(["-f", "-"], input: Array(whole.utf8))
         guard output.isSuccess else { throw Firewall.refused(output.errors) }
     }

@@ -4,10 +4,10 @@ internal import CoveyNetwork
 /// Writes the script for `nft` that turns what there is into what a ``FirewallPlan`` says, in one transaction.
 ///
 /// Counters and openings that stay are not touched; all rules and all other elements are new. Where what there is was
-/// made by another version, or was changed by hand so that this fails, the tables are made anew, with the counters'
+/// made by another version, or was changed by hand so that this fails, the tables are recreated, with the counters'
 /// values and the openings written into them.
 struct FirewallScript {
-    /// Raised when a chain's hook or a set's type changes: then the tables are made anew.
+    /// Raised when a chain's hook or a set's type changes: then the tables are recreated.
     static let version = "version_1"
 
     private let plan: FirewallPlan
@@ -18,11 +18,11 @@ struct FirewallScript {
     private var table: String { plan.names.table }
 
     /// The script that changes `contents` to `plan`.
-    static func text(_ plan: FirewallPlan, from contents: FirewallContents, anew: Bool) -> String {
+    static func text(_ plan: FirewallPlan, from contents: FirewallContents, recreates: Bool) -> String {
         var script = FirewallScript(plan: plan, contents: contents)
-        if anew { script.clear() } else { script.prepare() }
-        script.routed(anew)
-        script.bridged(anew)
+        if recreates { script.clear() } else { script.prepare() }
+        script.routed(recreates)
+        script.bridged(recreates)
         return script.lines.joined(separator: "\n") + "\n"
     }
 
@@ -76,10 +76,10 @@ struct FirewallScript {
 
     private var shapeSets: [String] { plan.shapes.flatMap { ["o4_\($0.name)", "o6_\($0.name)"] } }
 
-    private mutating func counters(_ family: FirewallContents.Family, anew: Bool) {
+    private mutating func counters(_ family: FirewallContents.Family, recreates: Bool) {
         for machine in plan.machines {
             let name = machine.counter(family)
-            let value = anew ? contents.tables[family]?.counters[name] : nil
+            let value = recreates ? contents.tables[family]?.counters[name] : nil
             lines.append("counter \(name) { packets \(value?.packets ?? 0) bytes \(value?.bytes ?? 0)")
             lines.append("}")
         }
@@ -108,14 +108,14 @@ struct FirewallScript {
 // MARK: - What is routed
 
 extension FirewallScript {
-    private mutating func routed(_ anew: Bool) {
+    private mutating func routed(_ recreates: Bool) {
         lines.append("table inet \(table) {")
         chain(FirewallScript.version, [])
-        counters(.routed, anew: anew)
+        counters(.routed, recreates: recreates)
         networkSets()
         machineSets()
         portSets()
-        openingSets(anew)
+        openingSets(recreates)
         set("quiet", "ifname", plan.quiet.map(quoted))
         lines += FirewallRules.routed(plan)
         lines.append("}")
@@ -172,12 +172,12 @@ extension FirewallScript {
         }
     }
 
-    private mutating func openingSets(_ anew: Bool) {
+    private mutating func openingSets(_ recreates: Bool) {
         let policies = plan.policies
         for shape in plan.shapes {
             for (prefix, type) in [("o4_", "ipv4_addr"), ("o6_", "ipv6_addr")] {
                 let kept = contents.openings.filter {
-                    anew && $0.set == prefix + shape.name && policies[$0.source]?.mark == $0.mark
+                    recreates && $0.set == prefix + shape.name && policies[$0.source]?.mark == $0.mark
                 }
                 set(
                     prefix + shape.name, "\(type) . \(type)", flags: "timeout",
@@ -191,10 +191,10 @@ extension FirewallScript {
 // MARK: - What passes bridges
 
 extension FirewallScript {
-    private mutating func bridged(_ anew: Bool) {
+    private mutating func bridged(_ recreates: Bool) {
         lines.append("table bridge \(table) {")
         chain(FirewallScript.version, [])
-        counters(.bridged, anew: anew)
+        counters(.bridged, recreates: recreates)
         map("forgers", "ifname : counter", elements["forgers"] ?? [])
         for (name, type) in [("own_mac", "ether_addr"), ("own4", "ipv4_addr"), ("own6", "ipv6_addr")] {
             set(name, "ifname . \(type)", elements[name] ?? [])
