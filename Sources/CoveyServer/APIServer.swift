@@ -16,7 +16,7 @@ package final class APIServer: Sendable {
     private let authenticator: Authenticator
     private let descriptors: APIDescriptors
     private let logger: Logger
-    private let shutdown = ShutdownSignal()
+    private let shutdown = Latch()
     private let health: HealthStatus
     private let limiter: CallLimiter
     private let audit: AuditLog?

@@ -52,7 +52,7 @@ import Testing
         let transport = InProcessTransport()
         let chain = CallChain(
             callers: .fixed(Caller(uid: 0)), limit: RateLimit(), elapsed: { .zero },
-            shutdown: ShutdownSignal(), logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+            shutdown: Latch(), logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         try await withGRPCServer(transport: transport.server, services: [service], interceptors: [chain]) { _ in
             try await withGRPCClient(transport: transport.client) { client in
                 let health = Grpc_Health_V1_Health.Client(wrapping: client)

@@ -4,12 +4,11 @@ package import CoveyModel
 package struct Caller: Hashable, Sendable, CustomStringConvertible {
     /// The caller whose call is being answered.
     @TaskLocal static var current: Caller?
-    /// Whether that caller has disconnected. A call is also cancelled when the daemon stops, and may then be resumed.
-    package static func hasLeft() -> Bool { connection?.isClosed() ?? false }
-    @TaskLocal static var connection: Connection?
+    /// Raised when the daemon that answers that call stops.
+    @TaskLocal static var shutdown: Latch?
 
-    /// A struct, because Swift 6.3.1 with -O crashes on a task-local function.
-    struct Connection: Sendable { let isClosed: @Sendable () -> Bool }
+    /// Whether the call ends because this daemon stops, so that its caller may resume it with the next one.
+    package static func mayResume() -> Bool { shutdown?.isRaised ?? false }
 
     /// Such as `uid:1000`, `token:team/ci`, `user:NAME`, or `node:` and an id.
     package var description: String

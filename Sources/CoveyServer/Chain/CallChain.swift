@@ -19,7 +19,7 @@ package struct CallChain: ServerInterceptor {
     private let callers: CallerSource
     private let rules: [String: MethodRule]
     private let limiter: CallLimiter
-    private let shutdown: ShutdownSignal
+    private let shutdown: Latch
     private let logger: Logger
     /// Where calls are forwarded; nil outside a cluster.
     private let peers: PeerPool?
@@ -28,7 +28,7 @@ package struct CallChain: ServerInterceptor {
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
         callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limit: RateLimit,
-        elapsed: @escaping @Sendable () -> Duration, shutdown: ShutdownSignal, logger: Logger
+        elapsed: @escaping @Sendable () -> Duration, shutdown: Latch, logger: Logger
     ) {
         self.init(
             callers: callers, rules: rules, limiter: CallLimiter(limit, now: elapsed), shutdown: shutdown,
@@ -37,7 +37,7 @@ package struct CallChain: ServerInterceptor {
 
     init(
         callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limiter: CallLimiter,
-        shutdown: ShutdownSignal, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
+        shutdown: Latch, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) {
         self.audit = audit
         self.peers = peers
@@ -160,14 +160,8 @@ package struct CallChain: ServerInterceptor {
         _ context: ServerContext, confirm: MessageGate.Confirmation?,
         _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
-        let revocation = ShutdownSignal()
-        return try await withThrowingTaskGroup(of: Result?.self) { group in
-            group.addTask {
-                let connection = Caller.Connection {
-                    (context.cancellation.isCancelled || revocation.isRaised) && !shutdown.isRaised
-                }
-                return try await Caller.$connection.withValue(connection, operation: body)
-            }
+        try await withThrowingTaskGroup(of: Result?.self) { group in
+            group.addTask { try await Caller.$shutdown.withValue(shutdown, operation: body) }
             group.addTask {
                 try await context.cancellation.cancelled
                 // The transport also cancels its calls when the server shuts down.
@@ -184,7 +178,6 @@ package struct CallChain: ServerInterceptor {
                     while true {
                         try await Task.sleep(for: .seconds(1))
                         do { try await confirm() } catch let error as CoveyError where error.code != .unavailable {
-                            revocation.raise()
                             throw error
                         }
                     }

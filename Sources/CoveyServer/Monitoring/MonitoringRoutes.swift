@@ -15,7 +15,7 @@ struct MonitoringRoutes: Sendable {
     let authenticator: Authenticator
     let limiter: CallLimiter
     let audit: AuditLog?
-    let shutdown: ShutdownSignal
+    let shutdown: Latch
     /// The metrics that the daemon keeps itself.
     let recorded: @Sendable () -> [MetricFamily]
 

@@ -7,9 +7,11 @@ import os
 import random
 import socket
 import ssl
+import struct
 import subprocess
 import tarfile
 import tempfile
+import time
 import unittest
 from pathlib import Path
 from urllib.parse import quote
@@ -179,16 +181,39 @@ class EndToEnd(unittest.TestCase):
             self.assertEqual(json.loads(list(again)[-1]), {"exited": {"code": 129, "signal": 1}})
             self.assertEqual(again.close_code, 1000)
 
-    def test_closing_the_websocket_hangs_up_a_process_without_a_terminal(self):
-        process, started = self.start("trap 'echo hup >/hung-up; exit' HUP; echo ready; while :; do sleep 0.1; done")
-        expect(process, b"ready")
-        process.close()
-
+    def wait_for_exit(self, started):
         def running():
             return [item["id"] for item in self.call("GET", "vms/box/execs").json()["items"] if item["running"]]
 
         eventually("the process has exited", lambda: started not in running())
-        self.assertEqual(self.shell("cat /hung-up"), "hup\n")
+
+    def test_every_end_of_the_websocket_hangs_up_a_process_without_a_terminal(self):
+        ends = {
+            "closed": lambda process: process.close(),
+            "cut": lambda process: process.socket.shutdown(socket.SHUT_RDWR),
+            "invalid": lambda process: process.send('{"size": 1}'),
+        }
+        for name, end in ends.items():
+            with self.subTest(name):
+                script = f"trap 'echo hup >/{name}; exit' HUP; echo ready; while :; do sleep 0.1; done"
+                process, started = self.start(script)
+                expect(process, b"ready")
+                end(process)
+                self.wait_for_exit(started)
+                self.assertEqual(self.shell(f"cat /{name}"), "hup\n")
+
+    def test_a_client_that_leaves_while_its_process_starts_leaves_nothing_running(self):
+        head = f"POST /v1/vms/box/exec HTTP/1.1\r\nHost: {ADDRESS[0]}\r\nAuthorization: {self.auth['Authorization']}\r\n"
+        body = json.dumps({"command": ["sleep", "4242"]})
+        for milliseconds in range(0, 60, 5):
+            plain = socket.create_connection(ADDRESS, PATIENCE)
+            # Closing then sends a reset, which the daemon sees at once.
+            plain.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            with self.tls.wrap_socket(plain, server_hostname=ADDRESS[0]) as connection:
+                connection.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+                # The delay only spreads the resets over the steps of a start.
+                time.sleep(milliseconds / 1000)
+        eventually("no process is left", lambda: "sleep 4242" not in self.shell("ps"))
 
     def test_websocket_errors(self):
         with self.assertRaises(InvalidStatus) as refusal:

@@ -20,7 +20,7 @@ final class CommandCall: Sendable {
 
     private let request: RoutedRequest
     private let state = Mutex(State())
-    private let begun = ShutdownSignal()
+    private let begun = Latch()
 
     init(_ request: RoutedRequest) { self.request = request }
 

@@ -11,7 +11,7 @@ final class HTTPTransport: ServerTransport {
     private typealias Handler = @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void
 
     private let handler = Mutex<Handler?>(nil)
-    private let (started, stopped) = (ShutdownSignal(), ShutdownSignal())
+    private let (started, stopped) = (Latch(), Latch())
 
     func listen(streamHandler: @escaping @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void) async {
         handler.withLock { $0 = streamHandler }

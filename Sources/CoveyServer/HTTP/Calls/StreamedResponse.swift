@@ -75,7 +75,7 @@ struct StreamedResponse: Sendable {
     /// Source: the HTML standard, "Server-sent events".
     private func sendEvents(_ events: @escaping @Sendable ([UInt8]) throws -> [PrintedValue]) async throws {
         @Sendable func send(_ text: String) async throws { try await exchange.stream(text.utf8, type: Self.eventType) }
-        let admitted = ShutdownSignal()
+        let admitted = Latch()
         do {
             try await withThrowingTaskGroup { group in
                 defer { group.cancelAll() }

@@ -1,8 +1,8 @@
 internal import CoveyModel
 internal import Synchronization
 
-/// Says once that the server stops; long calls end by it.
-package final class ShutdownSignal: Sendable {
+/// A flag that is raised once, and that tasks can wait for.
+package final class Latch: Sendable {
     private struct State {
         var raised = false
         var next: UInt64 = 0
@@ -11,7 +11,7 @@ package final class ShutdownSignal: Sendable {
 
     private let state = Mutex(State())
 
-    /// A signal that is not raised.
+    /// A latch that is not raised.
     package init() {}
 
     /// Whether it was raised.
