@@ -128,7 +128,10 @@ final class PlayingSupervisor: ProcessSupervisor {
 
     func signal(_ name: String, _ signal: Int32) async throws {
         let process = try entry(name).process
-        if process.end == nil { try check("kill") { Glibc.kill(process.identity.pid, signal) } }
+        // It may have been reaped, with its end not yet recorded.
+        if process.end == nil, Glibc.kill(process.identity.pid, signal) != 0, errno != ESRCH {
+            throw SystemError("kill", name)
+        }
     }
 
     func kill(_ name: String) async throws { try await signal(name, SIGKILL) }

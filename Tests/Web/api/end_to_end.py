@@ -195,12 +195,12 @@ class EndToEnd(unittest.TestCase):
         }
         for name, end in ends.items():
             with self.subTest(name):
-                script = f"trap 'echo hup >/{name}; exit' HUP; echo ready; while :; do sleep 0.1; done"
+                script = f"trap 'echo hup >/hup-{name}; exit' HUP; echo ready; while :; do sleep 0.1; done"
                 process, started = self.start(script)
                 expect(process, b"ready")
                 end(process)
                 self.wait_for_exit(started)
-                self.assertEqual(self.shell(f"cat /{name}"), "hup\n")
+                self.assertEqual(self.shell(f"cat /hup-{name}"), "hup\n")
 
     def test_a_client_that_leaves_while_its_process_starts_leaves_nothing_running(self):
         head = f"POST /v1/vms/box/exec HTTP/1.1\r\nHost: {ADDRESS[0]}\r\nAuthorization: {self.auth['Authorization']}\r\n"
