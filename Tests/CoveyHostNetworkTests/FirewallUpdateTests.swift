@@ -16,7 +16,10 @@ import Testing
 
     private func plan(_ host: Host, _ network: HostedNetwork, _ interfaces: [HostedInterface]) -> FirewallPlan {
         var plan = FirewallPlan([network], names: host.names, hasIPv6: true)
-        for (number, interface) in interfaces.enumerated() { plan.add(interface, tap: host.names.tap(UInt32(number))) }
+        for (number, interface) in interfaces.enumerated() {
+            plan.add(interface, tap: host.names.tap(UInt32(number)))
+            plan.ports += interface.ports.map { FirewallPlan.Port(port: $0, target: .v4(interface.address)) }
+        }
         return plan
     }
 
@@ -27,7 +30,12 @@ import Testing
             let all = try (2...5).map { try network.makeInterface($0) }
             var reused = try network.makeInterface(9)
             reused.address = all[3].address
-            let steps = [[all[0]], all, [all[0].with(egress: .closed), all[1], reused], [all[0]]]
+            let published = [
+                [try all[0].publishing("8080:80", "0.0.0.0:8081:80", "53:53/udp"), all[1]],
+                // One of the two ways to port 80 goes, and a host port moves to another VM.
+                [try all[0].publishing("8080:80"), try all[1].publishing("0.0.0.0:8081:81")],
+            ]
+            let steps = ([[all[0]], all] + published + [[all[0].with(egress: .closed), all[1], reused], [all[0]]])
                 .map { plan(host, network, $0) }
             let firewall = Firewall(host.names)
             try await host.namespace.run { try firewall.apply(steps[0], repairs: true) }
@@ -45,7 +53,8 @@ import Testing
     func size() async throws {
         try await Host.with { host in
             let network = try host.makeNetwork(1)
-            let (others, new) = (try (2...200).map { try network.makeInterface($0) }, try network.makeInterface(201))
+            let others = try (2...200).map { try network.makeInterface($0).publishing("\(8000 + Int($0)):80") }
+            let new = try network.makeInterface(201).publishing("9000:80")
             func update(_ old: [HostedInterface], _ new: [HostedInterface]) -> String? {
                 FirewallUpdate.script(from: plan(host, network, old), to: plan(host, network, new))
             }
@@ -69,5 +78,13 @@ import Testing
             let lines = try await ruleset(host)
             for interface in all { #expect(lines.contains { $0.hasSuffix(" . \(interface.address)") }) }
         }
+    }
+}
+
+extension HostedInterface {
+    fileprivate func publishing(_ texts: String...) throws -> HostedInterface {
+        var copy = self
+        copy.ports = try texts.flatMap { try #require(PublishedPort.list($0)) }
+        return copy
     }
 }

@@ -19,6 +19,25 @@ extension FirewallPlan.Machine {
 }
 
 extension FirewallPlan {
+    /// The elements of all published ports. Several ports can lead to one guest port, and share its element.
+    var portElements: Set<FirewallElement> {
+        Set(
+            ports.flatMap { published in
+                let (port, target) = (published.port, published.target)
+                let (version, wildcard) = target.isVersion6 ? ("6", "::") : ("4", "0.0.0.0")
+                let (bind, transport) = (port.bind?.description ?? "127.0.0.1", port.transport.rawValue)
+                let (set, address) = bind == wildcard ? ("any", "") : ("bound", "\(bind) . ")
+                return [
+                    FirewallElement(
+                        family: .routed, set: set + version, key: "\(address)\(transport) . \(port.hostPort)",
+                        value: "\(target) . \(port.guestPort)"),
+                    FirewallElement(
+                        family: .routed, set: "published" + version,
+                        key: "\(target) . \(transport) . \(port.guestPort)"),
+                ]
+            })
+    }
+
     /// An interface's elements, except those of published ports and rate limits.
     func elements(of machine: Machine) -> [FirewallElement] {
         let (interface, tap) = (machine.interface, "\"\(machine.tap)\"")

@@ -12,7 +12,7 @@ struct FirewallScript {
 
     private let plan: FirewallPlan
     private let contents: FirewallContents
-    /// The interfaces' elements, by set.
+    /// The elements of interfaces and ports, by set.
     private let elements: [String: [String]]
     private var lines: [String] = []
     private var table: String { plan.names.table }
@@ -34,7 +34,8 @@ struct FirewallScript {
     private init(plan: FirewallPlan, contents: FirewallContents) {
         self.plan = plan
         self.contents = contents
-        elements = Dictionary(grouping: plan.machines.flatMap(plan.elements), by: \.set).mapValues { $0.map(\.text) }
+        let all = plan.machines.flatMap(plan.elements) + plan.portElements.sorted { $0.key < $1.key }
+        elements = Dictionary(grouping: all, by: \.set).mapValues { $0.map(\.text) }
     }
 
     private mutating func clear() { lines.append(FirewallScript.removal(plan.names)) }
@@ -154,21 +155,12 @@ extension FirewallScript {
     }
 
     private mutating func portSets() {
-        for version6 in [false, true] {
-            let (suffix, address) = version6 ? ("6", "ipv6_addr") : ("4", "ipv4_addr")
-            let wildcard = version6 ? "::" : "0.0.0.0"
-            let ports = plan.ports.filter { $0.target.isVersion6 == version6 }
-            let place = { (port: FirewallPlan.Port) in "\(port.port.bind.map(\.description) ?? "127.0.0.1")" }
-            let key = { (port: FirewallPlan.Port) in "\(port.port.transport.rawValue) . \(port.port.hostPort)" }
-            let target = { (port: FirewallPlan.Port) in "\(port.target) . \(port.port.guestPort)" }
-            map(
-                "bound\(suffix)", "\(address) . inet_proto . inet_service : \(address) . inet_service",
-                ports.filter { place($0) != wildcard }.map { "\(place($0)) . \(key($0)) : \(target($0))" })
-            map(
-                "any\(suffix)", "inet_proto . inet_service : \(address) . inet_service",
-                ports.filter { place($0) == wildcard }.map { "\(key($0)) : \(target($0))" })
-            let reached = ports.map { "\($0.target) . \($0.port.transport.rawValue) . \($0.port.guestPort)" }
-            set("published\(suffix)", "\(address) . inet_proto . inet_service", Set(reached).sorted())
+        for version in ["4", "6"] {
+            let (address, port) = ("ipv\(version)_addr", "inet_proto . inet_service")
+            for (name, key) in [("bound\(version)", "\(address) . \(port)"), ("any\(version)", port)] {
+                map(name, "\(key) : \(address) . inet_service", elements[name] ?? [])
+            }
+            set("published\(version)", "\(address) . \(port)", elements["published\(version)"] ?? [])
         }
     }
 

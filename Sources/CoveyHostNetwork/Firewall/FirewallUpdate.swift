@@ -5,7 +5,7 @@ enum FirewallUpdate {
     /// Empty if the plans have the same effect; nil if they differ in more than elements and counters.
     static func script(from old: FirewallPlan, to new: FirewallPlan) -> String? {
         var rest = old
-        rest.machines = new.machines
+        (rest.machines, rest.ports) = (new.machines, new.ports)
         guard rest == new, Set(old.ruled) == Set(new.ruled) else { return nil }
         let (before, after) = (Set(old.machines.map(\.unnamed)), Set(new.machines.map(\.unnamed)))
         let (gone, added) = (before.subtracting(after), after.subtracting(before))
@@ -24,7 +24,8 @@ enum FirewallUpdate {
                 }
             }
         }
-        let (had, has) = (Set(gone.flatMap(old.elements)), Set(added.flatMap(new.elements)))
+        var (had, has) = (Set(gone.flatMap(old.elements)), Set(added.flatMap(new.elements)))
+        if old.ports != new.ports { (had, has) = (had.union(old.portElements), has.union(new.portElements)) }
         // An element refers to its counter, so it is deleted first and added last.
         var lines = had.subtracting(has).map { "delete element \($0.family.rawValue) \(table) \($0.set) { \($0.key) }" }
         lines += counters("delete", of: gone, except: added) + counters("add", of: added, except: gone)
