@@ -94,6 +94,46 @@ import Testing
         }
     }
 
+    @Test(
+        "a daemon that dies while a VM warms up leaves one that is claimed with its own identity and network",
+        arguments: ["pool.added", "start.network", "guest.reached", "pause.stopped"])
+    func killedDuringWarmUp(_ point: String) async throws {
+        try await Rig.with { rig in
+            let state = Mutex((isArmed: false, wasReached: false))
+            let faults = FaultPoints { name in
+                try state.withLock { state in
+                    guard state.isArmed, name == point else { return }
+                    state.wasReached = true
+                    throw FaultInjected(point: name)
+                }
+            }
+            try rig.start(faults: faults)
+            let empty = try await pool(rig, size: 0)
+            try await rig.eventually("the source runs again") {
+                try await rig.repositories.machines.list(node: rig.node).items.allSatisfy { machine in
+                    machine.status.phase == .running
+                        && machine.status.conditions.contains { $0.type == "Ready" && $0.state == .yes }
+                }
+            }
+            state.withLock { $0.isArmed = true }
+            _ = try await rig.repositories.pools.resize(empty.metadata.id, to: 1, requestID: "more")
+            try await rig.eventually("the fault point is reached") { state.withLock(\.wasReached) }
+            await rig.kill()
+
+            try rig.start()
+            try await rig.eventually("one waits") { try await waiting(rig, empty).count == 1 }
+            let taken = try #require(try await rig.repositories.pools.take(empty, as: "mine", requestID: "t"))
+            #expect(try await rig.wait(taken.operation).status.state == .succeeded)
+            let machine = try await rig.repositories.machines.get(taken.machine.metadata.id)
+            let (id, run) = (machine.metadata.id, "vm-\(machine.metadata.id)-\(machine.status.runGeneration)")
+            #expect(rig.host.guestIdentity(run) == "\(id)".filter { $0 != "-" })
+            #expect(!rig.host.guestIsFrozen(run) && rig.host.guestHostname(run) == "mine")
+            let interface = rig.networks.state.withLock(\.applied).interfaces.first { $0.key.machine == id }
+            #expect(interface?.isApart == false)
+            #expect(rig.host.violations().isEmpty, "\(rig.host.violations())")
+        }
+    }
+
     @Test("a VM whose warm-up fails is never offered with its source's identity")
     func failedWarmUp() async throws {
         try await Rig.with { rig in

@@ -234,6 +234,18 @@ struct NetworkTests {
             #expect(try await host.succeed("events", "--vm", "one", "-o", "json").text.contains("egressDenied"))
             try await host.succeed("vm", "set", "one", "--egress", "open")
             #expect(try await get("203.0.113.2").code == 0)
+
+            try await host.succeed("snapshot", "create", "one", "open")
+            try await host.succeed("pool", "create", "ci", "--from", "open", "--size", "1")
+            try await eventually("the pool is full", within: .seconds(90)) {
+                try await host.succeed("pool", "ls").text.contains("1/1")
+            }
+            let both = "for n in 1 2; do timeout 5 wget -qO- http://203.0.113.$n/; done"
+            let claimed = try await host.run("run", "--rm", "--pool", "ci", "--egress", "203.0.113.1", "sh", "-c", both)
+            #expect(claimed.text == "203.0.113.1 from 198.51.100.2\n", "a claim replaces the open policy: \(claimed)")
+            try await host.succeed("pool", "rm", "ci")
+            try await host.succeed("snapshot", "rm", "open")
+
             try await host.succeed("vm", "set", "one", "--egress", "closed")
             #expect(try await get("203.0.113.2").code != 0)
         }
