@@ -59,9 +59,12 @@ struct GlobalOptions: ParsableArguments, Sendable {
 }
 
 /// A verb of the command line.
-protocol Verb: AsyncParsableCommand, Sendable {
+protocol Verb: Action, AsyncParsableCommand {
     var global: GlobalOptions { get }
+}
 
+/// What a command line asks for.
+protocol Action: Sendable {
     /// Does it. Returns the exit code.
     func perform() async throws -> Int32
 
@@ -72,7 +75,7 @@ protocol Verb: AsyncParsableCommand, Sendable {
     func exitCode(of error: CoveyError) -> Int32
 }
 
-extension Verb {
+extension Action {
     func exitCode(of error: CoveyError) -> Int32 { error.code.exitCode }
 
     /// Does it, tells a failure, and returns the exit code.
@@ -91,7 +94,9 @@ extension Verb {
             return exitCode(of: known)
         }
     }
+}
 
+extension Verb {
     mutating func run() async throws {
         let code = await execute()
         if code != 0 { throw ExitCode(code) }

@@ -152,9 +152,9 @@ import Testing
         machine.status.phase = .stopped
         machine.status.observedStart = machine.spec.startRequest
         machine.status.lastEnd = .programExited
-        #expect(!RunCommand.restarts(machine))
+        #expect(!MachineRun.restarts(machine))
         machine.spec.restart = .always
-        #expect(RunCommand.restarts(machine))
+        #expect(MachineRun.restarts(machine))
     }
 
     @Test("prune keeps every stopped VM that is still needed")

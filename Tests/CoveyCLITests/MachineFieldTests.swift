@@ -12,11 +12,6 @@ import Testing
         !["files", "userData", "envFile", "sshKeys", "entrypoint"].contains($0)
     }
 
-    @Test("the short table of run's options agrees with the parser") func commonOptions() throws {
-        let all = try OptionTable(RunCommand.self).takesValue
-        for (name, takesValue) in OptionTable.commonOfRun.takesValue { #expect(all[name] == takesValue, "\(name)") }
-    }
-
     private func stack(_ keys: String) throws -> Stack {
         try StackFile.read("stack: s\nmachines:\n  web: {image: x, \(keys)}", path: "s.yaml")
     }

@@ -8,16 +8,16 @@ import Testing
 @testable import CoveyClient
 
 @Suite(.timeLimit(.minutes(10))) struct RunCountTests {
-    private func parse(_ options: String...) throws -> RunCommand {
-        try #require(try RootCommand.parseAsRoot(["run"] + options + ["busybox"]) as? RunCommand)
+    private func parse(_ options: String...) throws -> MachineRun {
+        try #require(try RootCommand.parseAsRoot(["run"] + options + ["busybox"]) as? RunCommand).resolved()
     }
 
     @Test("several machines are made with -d alone, and numbered behind their name")
     func parsing() throws {
         #expect(try parse("-d", "--count", "3", "--name", "web").count == 3)
         #expect(try RootCommand.parseAsRoot(["run", "-d", "--count", "2", "--pool", "ci"]) is RunCommand)
-        #expect(RunCommand.names("web", count: 3) == ["web-1", "web-2", "web-3"])
-        #expect(RunCommand.names(nil, count: 2) == [nil, nil])
+        #expect(MachineRun.names("web", count: 3) == ["web-1", "web-2", "web-3"])
+        #expect(MachineRun.names(nil, count: 2) == [nil, nil])
         for wrong in [["--count", "3"], ["-it", "--count", "2"], ["-d", "--count", "0"], ["-d", "--count", "1001"]] {
             #expect(throws: (any Error).self) { try RootCommand.parseAsRoot(["run"] + wrong + ["busybox"]) }
         }
@@ -38,10 +38,8 @@ import Testing
     @Test("each machine has a request of its own")
     func requests() async throws {
         let command = try parse("-d", "--count", "2", "--name", "web", "--cpus", "2")
-        let request = try command.machine.request(image: "busybox", program: nil)
-        let second = try await command.one(request, of: "web-2")
-        #expect(request.name == "web" && second.name == "web-2" && second.cpus == 2)
-        #expect(try await parse("-d", "--name", "web").one(request, of: "web") == request)
+        let second = try await command.named("web-2", command.request)
+        #expect(command.request.name == "web" && second.name == "web-2" && second.cpus == 2)
     }
 
     @Test("a few are asked for at a time, one that fails keeps no other from it, and the exit code tells")
@@ -67,7 +65,7 @@ import Testing
         #expect(code == 125)
         #expect(shown == (1...40).filter { $0 != 7 }.map { "web-\($0)" })
         let most = asked.withLock { $0.most }
-        #expect((1...RunCommand.atOnce).contains(most))
+        #expect((1...MachineRun.atOnce).contains(most))
     }
 
     @Test("after an interruption the machines that are there already are seen to")
@@ -84,6 +82,23 @@ import Testing
             left.append(made.subject.metadata.name)
         }
         #expect(code == 130 && left == ["web-4"])
+    }
+
+    @Test("a claim notices each option that an older daemon has ignored")
+    func ignoredClaim() {
+        let options: [(inout PoolClaim) -> Void] = [
+            { $0.labels = ["job": "7"] }, { $0.environment = ["A": "b"] }, { $0.ttl = .seconds(60) },
+            { $0.egress = .closed },
+        ]
+        #expect(PoolClaim().isApplied(to: Self.machine("ci-1")))
+        for set in options {
+            var (claim, machine) = (PoolClaim(), Self.machine("ci-1"))
+            set(&claim)
+            #expect(!claim.isApplied(to: machine), "\(claim)")
+            claim.apply(to: &machine.spec)
+            (machine.metadata.labels, machine.spec.expiresAt) = (claim.labels, Timestamp(milliseconds: 1))
+            #expect(claim.isApplied(to: machine), "\(claim)")
+        }
     }
 
     private static func machine(_ name: String) -> VirtualMachine {

@@ -64,17 +64,13 @@ struct Invocation {
 
     /// The words with `--` inserted where the guest's command starts.
     private func separatingCommand() throws -> [String] {
-        var isPartial = path == ["run"]
-        var table = isPartial ? OptionTable.commonOfRun : try OptionTable(command)
+        let table = try OptionTable(command)
         var own: [String] = []
         var rest = words[...]
         var hasTarget = false
         var hasPool = false
         while let word = rest.first, word != "--" {
             if createsMachine, let conflict = DockerOptions.conflict(rest) { throw conflict }
-            if isPartial, word.hasPrefix("-"), table.valueCount(of: word) == nil {
-                (table, isPartial) = (try OptionTable(command), false)
-            }
             if let count = table.valueCount(of: word) {
                 // The parser would take the next word as the value of `--entrypoint=`.
                 let isEmpty = word.hasSuffix("=") && table.takesValue[String(word.dropLast())] == true

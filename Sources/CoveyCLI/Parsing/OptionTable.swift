@@ -13,14 +13,6 @@ struct OptionTable {
         "--verbose": false, "--no-color": false,
     ])
 
-    /// The most used options of `run`. The parser's description of all of them takes a quarter of the command's time.
-    static let commonOfRun = OptionTable(
-        takesValue: global.takesValue.merging([
-            "--rm": false, "-d": false, "-i": false, "-t": false, "--cold": false, "--name": true, "--pool": true,
-            "-m": true, "--memory": true, "--cpus": true, "-e": true, "--env": true, "-p": true, "--wait": true,
-            "--label": true, "--ttl": true, "--egress": true, "--network": true,
-        ]) { $1 })
-
     /// How many of the following words an option or a group such as `-it` consumes; nil if it is not in the table.
     func valueCount(of word: String) -> Int? {
         let name = String(word.prefix { $0 != "=" })

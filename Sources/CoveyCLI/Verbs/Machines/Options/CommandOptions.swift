@@ -57,7 +57,7 @@ struct CommandOptions: ParsableArguments, Sendable {
         let arguments = try arguments(words, image: configuration, terminal: terminal, input: input)
         guard !arguments.isEmpty else { return nil }
         return Program(
-            arguments: arguments, environment: terminal ? RunCommand.terminalEnvironment : [:], terminal: terminal,
+            arguments: arguments, environment: terminal ? MachineRun.terminalEnvironment : [:], terminal: terminal,
             standardInput: input)
     }
 }

@@ -21,12 +21,12 @@ struct MachineOptions: ParsableArguments, Sendable {
     @OptionGroup(title: "Health check options") var health: HealthOptions
     @OptionGroup(title: "Placement options") var placement: PlacementOptions
 
-    /// Reads the first-boot files. `other` is the VM's name if several are created.
-    func files(of other: String? = nil) async throws -> [MachineFile] {
-        try await HostFile.load(storage.file, userData: storage.userData, name: other ?? name)
+    /// Reads the first-boot files.
+    func files() async throws -> [MachineFile] {
+        try await HostFile.load(storage.file, userData: storage.userData, name: name)
     }
 
-    /// The create request, without ``files(of:)``.
+    /// The create request, without ``files()``.
     func request(image: String, program: Program?, removeWhenStopped: Bool = false) throws -> MachineRequest {
         var request = MachineRequest(image: image)
         request.program = program

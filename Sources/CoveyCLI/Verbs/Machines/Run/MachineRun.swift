@@ -1,96 +1,46 @@
-internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
-internal import Glibc
 
-/// `covey run`.
-struct RunCommand: Verb {
-    static let configuration = CommandConfiguration(
-        commandName: "run", abstract: "Run a command in a new microVM.",
-        discussion: """
-            The VM stops when the command exits, and covey exits with the same code. As in Docker, the words after the \
-            image replace its command and are passed to its entrypoint. A command after -- replaces the entrypoint \
-            too, unless it starts with a dash. Without a command, the image's own command or init runs.
-
-            With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes. Of the VM \
-            options, only --name, --label, --env, --env-file, --ttl and --egress apply.
-
-            With -d and --count several VMs are created at once; if one fails, the others stay.
-
-            Example: covey run --rm debian cat /etc/os-release
-            Example: covey run -d --count 3 --name worker debian -- sleep 600
-            """)
-
-    @OptionGroup var machine: MachineOptions
-    @OptionGroup(title: "Process options") var process: CommandOptions
-    @OptionGroup(title: "Global options") var global: GlobalOptions
-
-    @Option(help: "Take a pre-warmed VM from this pool.")
+/// What `covey run` does, apart from how its command line was read.
+struct MachineRun: Action {
+    /// Without its program and files. With ``pool`` its image is empty.
+    var request: MachineRequest
+    var process: CommandOptions
+    var global: GlobalOptions
+    var command: [String]
     var pool: String?
-
-    @Option(help: "Number of VMs to create; requires -d. With --name web they are named web-1, web-2 and so on.")
     var count: Int?
-
-    @Flag(help: "Delete the VM when it stops.")
-    var rm = false
-
-    @Flag(name: .shortAndLong, help: "Forward standard input.")
+    var files: [HostFile] = []
+    var userData: String?
+    var wait: CreateGoal?
+    var timeout: Duration?
     var interactive = false
-
-    @Flag(name: .shortAndLong, help: "Allocate a terminal.")
     var tty = false
-
-    @Option(name: .customLong("detach-keys"), help: "Key sequence that detaches from a terminal session.")
-    var detachKeys = DetachKeys.usual
-
-    @Flag(name: .shortAndLong, help: "Run in the background and print the VM's name.")
     var detach = false
-
-    @Flag(name: .customLong("dry-run"), help: "Validate the request and print the VM without creating it.")
+    var detachKeys = DetachKeys.usual
     var dryRun = false
 
-    @Argument(help: "The image, such as debian or busybox. Omit it with --pool.")
-    var image: String?
-
-    @Argument(parsing: .postTerminator, help: "The command and its arguments; -- is optional.")
-    var command: [String] = []
+    var rm: Bool { request.removeWhenStopped }
 
     func exitCode(of error: CoveyError) -> Int32 { error.relayExitCode }
 
-    func validate() throws {
-        if image == nil && pool == nil { throw ValidationError("Missing expected argument '<image>'") }
-        if image != nil && pool != nil {
-            throw ValidationError("--pool cannot be used with an image: the pool's snapshot determines it")
-        }
-        guard let count else { return }
-        guard (1...RunCommand.mostMachines).contains(count) else {
-            throw ValidationError("--count must be 1 to \(RunCommand.mostMachines)")
-        }
-        guard detach else {
-            throw ValidationError("--count requires -d")
-        }
-        try checkCount()
-    }
-
     func perform() async throws -> Int32 {
-        guard let image else { return try await performInPool(pool ?? "") }
-        var wanted = try machine.request(image: image, program: nil, removeWhenStopped: rm)
-        wanted.files = try await machine.files()
-        let request = wanted
+        if let pool { return try await performInPool(pool) }
+        let request = try await named(request.name, request)
         return try await global.connect { client in
-            let named = MissingImage(name: image, quiet: global.quiet)
-            let found = if dryRun { try await named.find(client) } else { try await named.fetch(client) }
+            let image = MissingImage(name: request.image, quiet: global.quiet)
+            let found = if dryRun { try await image.find(client) } else { try await image.fetch(client) }
             var request = request
             request.program = try await process.program(
                 command, image: found, client: client, terminal: tty, input: interactive)
             let wish = try await MissingVolumes(dryRun: dryRun, quiet: global.quiet).create(for: request, client)
-            guard dryRun || detach || machine.noStart else {
+            guard dryRun || detach || request.noStart else {
                 let made = try await client.createMachine(wish)
                 sayIfPending(made.subject)
                 return try await follow(client, made.subject, made.operation)
             }
             return try await makeEach { name in
-                try await client.createMachine(try await one(wish, of: name), dryRun: dryRun)
+                try await client.createMachine(count == nil ? wish : try await named(name, wish), dryRun: dryRun)
             } finish: { made in
                 if dryRun {
                     try PlannedMachine(made.subject, nodes: made.nodes).show(global)
@@ -101,6 +51,14 @@ struct RunCommand: Verb {
                 try await leave(client, made)
             }
         }
+    }
+
+    /// A request with this name, and with the first-boot files that depend on it.
+    func named(_ name: String?, _ request: MachineRequest) async throws -> MachineRequest {
+        var request = request
+        request.name = name
+        request.files = try await HostFile.load(files, userData: userData, name: name)
+        return request
     }
 
     /// What programs learn of the terminal that they have.
@@ -114,9 +72,9 @@ struct RunCommand: Verb {
     private func finishDetached(_ client: CoveyClient, _ made: Mutation<VirtualMachine>) async throws {
         let name = made.subject.metadata.name
         sayIfPending(made.subject)
-        try await CreateWait(goal: machine.wait ?? .created, limit: machine.timeout?.duration, quiet: global.quiet)
+        try await CreateWait(goal: wait ?? .created, limit: timeout, quiet: global.quiet)
             .wait(client, made)
-        let now = machine.wait == nil ? made.subject : try await client.machine(name)
+        let now = wait == nil ? made.subject : try await client.machine(name)
         try global.printed.mutated(now, name: name)
     }
 
@@ -148,7 +106,7 @@ struct RunCommand: Verb {
         }
         switch end {
         case .program(let exit):
-            if let now = try await EffectWait(client: client).runEnded(made), RunCommand.restarts(now) {
+            if let now = try await EffectWait(client: client).runEnded(made), Self.restarts(now) {
                 let name = made.metadata.name
                 Standard.error("note: vm \(name) keeps restarting in the background; to stop it: covey stop \(name)\n")
             }

@@ -1,12 +1,9 @@
-internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem
 
 /// Several machines by one command.
-extension RunCommand {
-    /// The most that one command makes.
-    static let mostMachines = 1000
+extension MachineRun {
     /// So many are asked for at a time.
     static let atOnce = 16
 
@@ -15,28 +12,6 @@ extension RunCommand {
     /// NAME-1, NAME-2 and so on; nil lets the daemon choose.
     static func names(_ name: String?, count: Int) -> [String?] {
         (1...count).map { number in name.map { "\($0)-\(number)" } }
-    }
-
-    /// Errors: several machines are asked for with what only one can have.
-    func checkCount() throws {
-        guard let count, count > 1 else { return }
-        let isFixed = machine.networks.network.compactMap(\.attachment).contains {
-            $0.address != nil || $0.address6 != nil || $0.mac != nil
-        }
-        guard machine.networks.publish.isEmpty, !isFixed, machine.storage.volume.allSatisfy(\.readOnly) else {
-            throw ValidationError(
-                "several VMs cannot share a published port, a fixed address or a writable volume: omit it, "
-                    + "then add it to one VM with covey vm set")
-        }
-    }
-
-    /// The request for one of the machines, which has a name and files of its own.
-    func one(_ request: MachineRequest, of name: String?) async throws -> MachineRequest {
-        guard count != nil else { return request }
-        var request = request
-        request.name = name
-        request.files = try await machine.files(of: name)
-        return request
     }
 
     /// Has the machines made, and shows each. Of several one that fails is told, and does not keep the others from it.
@@ -52,11 +27,11 @@ extension RunCommand {
         leave: (Mutation<VirtualMachine>) async throws -> Void
     ) async throws -> Int32 {
         guard let count else {
-            try await finish(try await ask(machine.name))
+            try await finish(try await ask(request.name))
             return 0
         }
-        let names = RunCommand.names(machine.name, count: count)
-        let answers = await RunCommand.answers(names, ask)
+        let names = Self.names(request.name, count: count)
+        let answers = await Self.answers(names, ask)
         var code: Int32 = 0
         var isInterrupted = false
         for (index, answer) in answers.enumerated() {
