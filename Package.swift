@@ -21,8 +21,13 @@ let staticExecutable: [LinkerSetting] = [
     .unsafeFlags(["-static-executable", "-Xlinker", "--gc-sections", "-Xlinker", "--icf=safe"])
 ]
 
-// A static standard library has every symbol exported, though nobody loads anything: each start would look them up.
-let exportsNothing: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--no-export-dynamic"])]
+// Less work for the loader. A static standard library would have every symbol exported, and each start would look them up.
+// Unpacked, the relocations are 5 MB that every process reads and keeps; gold cannot pack them.
+let startsQuickly: [LinkerSetting] = [
+    .unsafeFlags([
+        "-Xlinker", "--no-export-dynamic", "-use-ld=lld", "-Xlinker", "-z", "-Xlinker", "pack-relative-relocs",
+    ])
+]
 
 let asyncHTTPClient = Target.Dependency.product(name: "AsyncHTTPClient", package: "async-http-client")
 let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
@@ -205,7 +210,7 @@ let executables: [Target] = [
             "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
-        swiftSettings: common, linkerSettings: exportsNothing + writesProfile),
+        swiftSettings: common, linkerSettings: startsQuickly + writesProfile),
     .executableTarget(
         name: "covey-guard", dependencies: ["CoveyGuard"], swiftSettings: common, linkerSettings: staticExecutable),
     .executableTarget(
