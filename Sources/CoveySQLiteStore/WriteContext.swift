@@ -18,6 +18,14 @@ enum StoreKeys {
     /// The columns that ``entry(_:)`` reads.
     static let columns = "key, value, created, mod, version, lease"
 
+    /// All results of a query for ``columns``. A cursor reads them in place; fetching rows would copy each first.
+    static func entries(_ statement: Statement, _ arguments: StatementArguments) throws -> [StoreEntry] {
+        let rows = try Row.fetchCursor(statement, arguments: arguments)
+        var entries: [StoreEntry] = []
+        while let row = try rows.next() { entries.append(entry(row)) }
+        return entries
+    }
+
     static func entry(_ row: Row) -> StoreEntry {
         StoreEntry(
             key: StoreKey(String(decoding: row[0] as Data, as: UTF8.self)), value: Array(row[1] as Data),
@@ -118,7 +126,7 @@ extension Database {
     func entry(_ key: StoreKey) throws -> StoreEntry? {
         let statement = try cachedStatement(
             sql: "SELECT \(StoreKeys.columns) FROM version WHERE key = ? AND ended IS NULL")
-        return try Row.fetchOne(statement, arguments: [key.text.blob]).map(StoreKeys.entry)
+        return try StoreKeys.entries(statement, [key.text.blob]).first
     }
 
     /// The newest revision, and the one up to which history is gone.
@@ -142,7 +150,7 @@ extension Database {
                     SELECT \(StoreKeys.columns) FROM version
                     WHERE ended IS NULL AND key >= ? AND key < ? ORDER BY key LIMIT ?
                     """)
-            rows = try Row.fetchAll(statement, arguments: [first, StoreKeys.end(prefix), most]).map(StoreKeys.entry)
+            rows = try StoreKeys.entries(statement, [first, StoreKeys.end(prefix), most])
         } else {
             let statement = try cachedStatement(
                 sql: """
@@ -150,8 +158,7 @@ extension Database {
                     WHERE key >= ?1 AND key < ?2 AND mod <= ?3 AND (ended IS NULL OR ended > ?3)
                     ORDER BY key LIMIT ?4
                     """)
-            rows = try Row.fetchAll(statement, arguments: [first, StoreKeys.end(prefix), revision.number, most])
-                .map(StoreKeys.entry)
+            rows = try StoreKeys.entries(statement, [first, StoreKeys.end(prefix), revision.number, most])
         }
         guard let limit, rows.count > limit else { return RangePage(entries: rows, revision: revision, next: nil) }
         let entries = Array(rows.prefix(limit))
