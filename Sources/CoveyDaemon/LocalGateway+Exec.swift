@@ -27,10 +27,11 @@ extension LocalGateway {
                 try await relay(channel, input: input, hangUp: hangsUp, skip: (0, 0), output: output)
             }
         } catch {
+            // A client without input attaches again if the guest was unreachable for a moment.
+            let isOutage = (error as? CoveyError)?.code == .unavailable && !Task.isCancelled
+            let mayResume = Caller.mayResume() || isOutage && !command.program.standardInput
             // A start that was cancelled may have reached the guest.
-            if hangsUp, started != nil || Task.isCancelled, !Caller.mayResume() {
-                await hangUp(command.id, started, in: id)
-            }
+            if hangsUp, !mayResume, started != nil || Task.isCancelled { await hangUp(command.id, started, in: id) }
             throw error
         }
         try await agent.discard(id, exec: command.id)
