@@ -90,23 +90,22 @@ extension LocalGateway {
         }.value
     }
 
-    /// Gives a terminal its size. A program that is to draw anew is told of a change: the kernel tells none where the
-    /// size stays.
+    /// Sets a terminal's size. A redraw needs a change of size, because the kernel sends no SIGWINCH otherwise.
     private func show(_ channel: ExecChannel, at size: GuestTerminalSize, redraws: Bool) async throws {
         if redraws, channel.hasBegun, channel.exitCode == nil, size.rows > 1 {
             try await channel.resize(GuestTerminalSize(rows: size.rows - 1, columns: size.columns))
-            // Programs read the size when they get to it: it has to be another one for a moment.
+            // A process reads the size some time after the signal, and no event says when.
             try await agent.node.clock.sleep(.milliseconds(100))
         }
         try await channel.resize(size)
     }
 
-    /// Carries a program's output to a caller and the caller's input to the program, until the program has ended.
+    /// Relays a process's output and the caller's input until the process exits.
     ///
     /// - Parameters:
     ///   - hangUp: Whether the program gets SIGHUP if the input stops without ``ExecInput/end``.
     ///   - skip: Bytes of standard output and standard error that the caller has.
-    ///   - caughtUp: Where both were when the caller came; it is told when it has them. Nil tells nothing.
+    ///   - caughtUp: The offsets at which ``ExecOutput/caughtUp`` is sent; nil sends none.
     private func relay(
         _ channel: ExecChannel, input: ExecInputs, hangUp: Bool, skip: (Int64, Int64),
         caughtUp: (Int64, Int64)? = nil,

@@ -2,9 +2,9 @@ internal import CoveyClient
 internal import CoveyModel
 internal import CoveySystem
 
-/// Several machines by one command.
+/// `--count`.
 extension MachineRun {
-    /// So many are asked for at a time.
+    /// The most create requests in flight.
     static let atOnce = 16
 
     private typealias Answer = Result<Mutation<VirtualMachine>, any Error>
@@ -14,12 +14,12 @@ extension MachineRun {
         (1...count).map { number in name.map { "\($0)-\(number)" } }
     }
 
-    /// Has the machines made, and shows each. Of several one that fails is told, and does not keep the others from it.
+    /// Creates the VMs and prints each. With `--count`, a failure is reported and the others continue.
     ///
     /// - Parameters:
-    ///   - ask: Asks for the one of a name; nil lets the daemon choose.
-    ///   - finish: Waits for what is to be seen of it, and prints it.
-    ///   - leave: Sees to one that is there when the command was interrupted.
+    ///   - ask: Creates the VM of a name; nil lets the daemon choose.
+    ///   - finish: Waits for a VM, and prints it.
+    ///   - leave: Replaces `finish` once the command has been interrupted.
     /// - Returns: The exit code of the first failure.
     func makeEach(
         _ ask: @escaping @Sendable (String?) async throws -> Mutation<VirtualMachine>,
@@ -49,13 +49,13 @@ extension MachineRun {
         return code
     }
 
-    /// Takes a machine of `--rm` away that nobody waits for any more; any other goes on, and is named.
+    /// Deletes a VM of `--rm`, and prints any other.
     func leave(_ client: CoveyClient, _ made: Mutation<VirtualMachine>) async throws {
         if rm { return try await cleanUp(client, made.subject.metadata.id.description) }
         try global.printed.mutated(made.subject, name: made.subject.metadata.name)
     }
 
-    /// Asks for all, a few at a time; the answers have the order of the names.
+    /// Sends the requests, a few at a time. The results are in the order of the names.
     private static func answers(
         _ names: [String?], _ ask: @escaping @Sendable (String?) async throws -> Mutation<VirtualMachine>
     ) async -> [Answer] {
