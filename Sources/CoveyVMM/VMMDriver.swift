@@ -104,7 +104,7 @@ package protocol RunningVMM: Sendable {
     var handle: MachineHandle { get }
 
     /// What it says, ending with ``VMMEvent/exited(_:)``, or without it after ``detach()``. One reader.
-    /// After ``VMMDriver/adopt(_:)`` the first event says whether the CPUs run.
+    /// After ``VMMDriver/adopt(_:)`` the first event says whether the CPUs run. Every later change is an event too.
     var events: AsyncStream<VMMEvent> { get }
 
     /// Lets the CPUs go.

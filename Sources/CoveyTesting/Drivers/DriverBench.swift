@@ -69,6 +69,13 @@ package struct DriverBench: Sendable {
         return first
     }
 
+    /// The next reports of paused or resumed vCPUs.
+    func cpuEvents(_ machine: any RunningVMM, count: Int) async throws -> [VMMEvent] {
+        try await withDeadline(.seconds(60), "a report of the vCPUs' state") {
+            await machine.events.filter { $0 == .paused || $0 == .resumed }.prefix(count).reduce([]) { $0 + [$1] }
+        }
+    }
+
     /// All events until the end.
     func rest(_ machine: any RunningVMM) async throws -> [VMMEvent] {
         try await withDeadline(.seconds(60), "the end of the events") {

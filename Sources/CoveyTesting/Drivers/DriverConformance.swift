@@ -51,10 +51,12 @@ package struct DriverConformance: Sendable {
             let third = try await bench.driver.adopt(handle)
             if let third = third as? any PausableVMM {
                 for _ in 0..<2 { try await third.pause() }
+                try expectEqual(try await bench.cpuEvents(third, count: 2), [.resumed, .paused], "a pause is reported")
                 await third.detach()
                 try expectEqual(try await bench.look(handle), .paused, "once it was paused")
                 let fourth = try await bench.driver.adopt(handle)
                 try await fourth.resume()
+                try expectEqual(try await bench.cpuEvents(fourth, count: 2), [.paused, .resumed], "so is a resume")
                 await fourth.detach()
                 try expectEqual(try await bench.look(handle), .resumed, "once it goes on")
             } else {

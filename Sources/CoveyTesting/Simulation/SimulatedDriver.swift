@@ -80,6 +80,7 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
     package let handle: MachineHandle
     package let events: AsyncStream<VMMEvent>
     let host: SimulatedHost
+    private let sink: AsyncStream<VMMEvent>.Continuation
     private let watch: Task<Void, Never>
 
     init(_ host: SimulatedHost, _ handle: MachineHandle, first: VMMEvent? = nil) {
@@ -87,6 +88,7 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
         self.handle = handle
         let (events, continuation) = AsyncStream<VMMEvent>.makeStream()
         self.events = events
+        sink = continuation
         if let first { continuation.yield(first) }
         let name = handle.processName
         watch = Task {
@@ -123,18 +125,27 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
                 process.guest.booted = true
                 state.ledger.append(.booted(process.plan.machine, process.plan.runGeneration))
             }
+            if !process.cpusRun { sink.yield(.resumed) }
             process.cpusRun = true
             state.processes[name] = process
         }
     }
 
+    func stopCPUs() {
+        host.change { state in
+            guard state.processes[handle.processName]?.cpusRun == true else { return }
+            state.processes[handle.processName]?.cpusRun = false
+            sink.yield(.paused)
+        }
+    }
+
     package func pause() async throws {
         try host.check("pause")
-        host.change { $0.processes[self.handle.processName]?.cpusRun = false }
+        stopCPUs()
     }
 
     package func save(to file: SharedDescriptor, within limit: Duration) async throws {
-        host.change { $0.processes[self.handle.processName]?.cpusRun = false }
+        stopCPUs()
         try host.check("save")
         guard let number = host.keep(handle.processName) else {
             throw CoveyError(.notFound, "process \(handle.processName) is gone")
@@ -157,7 +168,7 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
         try await calm()
         let name = handle.processName
         let isShared = host.processes[name]?.sharesMemory == true
-        host.change { $0.processes[name]?.cpusRun = false }
+        stopCPUs()
         try host.check("template")
         guard let number = host.keep(name) else { throw CoveyError(.notFound, "process \(name) is gone") }
         host.change { $0.processes[name]?.sharesMemory = true }

@@ -23,7 +23,7 @@ extension SimulatedVMM: MigratingVMM {
     package func beginSending(_ serials: [String]) throws -> LiveTransfer {
         try transfer { [self] stream, report in
             try host.check("mirror")
-            host.change { $0.processes[self.handle.processName]?.cpusRun = false }
+            stopCPUs()
             report(.stopped(at: .now))
             let disks = try paths.mapValues { Array(try readFile($0, limit: 1 << 30).prefix(64)) }
             try await stream.write(
