@@ -34,6 +34,9 @@ struct LongUpgradeTests {
         try writeFileAtomically(stack, Array(text.utf8))
         try await host.succeed("apply", "-f", stack)
         try await host.succeed("exec", "source", "--", "sh", "-c", "echo memory > /dev/shm/mark; echo disk > /mark")
+        try await host.succeed("snapshot", "create", "source", "warm")
+        try await host.succeed("pool", "create", "ci", "--from", "warm", "--size", "1")
+        try await waitForPool(host)
         try await host.succeed("vm", "create", "--name", "asleep", "busybox")
         let asleep = try await host.bootID("asleep")
         try await host.succeed("vm", "suspend", "asleep")
@@ -78,5 +81,25 @@ struct LongUpgradeTests {
         }
         try await host.succeed("vm", "rm", "-f", "restored")
         try await host.succeed("snapshot", "rm", "saved")
+        try await claimFromPool(host)
+    }
+
+    private func waitForPool(_ host: TestHost) async throws {
+        try await eventually("the pool is full", within: .seconds(90)) {
+            try await host.succeed("pool", "ls").text.contains("1/1")
+        }
+    }
+
+    /// The previous daemon restored the first VM, and this one the second. Both run the previous agent.
+    private func claimFromPool(_ host: TestHost) async throws {
+        for name in ["first", "second"] {
+            try await waitForPool(host)
+            let claimed = try await host.succeed(
+                "run", "--rm", "--pool", "ci", "--name", name, "--env", "JOB=\(name)", "--", "sh", "-c",
+                "hostname; echo $JOB; cat /dev/shm/mark")
+            #expect(claimed.lines == [name, name, "memory"])
+        }
+        try await host.succeed("pool", "rm", "ci")
+        try await host.succeed("snapshot", "rm", "warm")
     }
 }
