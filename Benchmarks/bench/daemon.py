@@ -24,7 +24,7 @@ def first_byte(command, environment):
 
 
 class Daemon:
-    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0):
+    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0, ssh_server=False):
         """`namespace` is the pid of a process whose network the daemon gets; without one, machines have none."""
         self.enter = ["nsenter", f"--net=/proc/{namespace}/ns/net", "--"] if namespace else []
         self.covey = f"{programs}/covey"
@@ -33,6 +33,7 @@ class Daemon:
         self.socket = f"{self.root}/covey.sock"
         self.environment = {**os.environ, "COVEY_HOST": f"unix:{self.socket}"}
         self.boot_templates = boot_templates
+        self.ssh_server = ssh_server
         self.process = None
 
     def __enter__(self):
@@ -41,13 +42,20 @@ class Daemon:
             os.mkdir(self.root)
             with open(f"{self.root}/config.yaml", "w", encoding="utf-8") as file:
                 file.write(f"network:\n  mode: {'auto' if self.enter else 'off'}\n")
-                file.write(f"machine:\n  boot-templates: {self.boot_templates}\n")
-            self.process = subprocess.Popen(
-                [*self.enter, self.covey, "daemon", "--root", self.root], stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                start_new_session=True)
-            self.await_socket()
-            self.version = self.run("version")
-            self.run("kernel", "import", self.kernel() if self.enter else "debian", limit=600)
+                if self.boot_templates is not None:
+                    file.write(f"machine:\n  boot-templates: {self.boot_templates}\n")
+            if self.ssh_server:
+                # Only `kernel import debian` downloads the guests' ssh server, and it needs the host's network.
+                self.launch(["env", "COVEY_NETWORK_MODE=off"], log)
+                self.run("kernel", "import", "debian", limit=600)
+                self.process.terminate()
+                self.process.wait(30)
+                self.stop_guard()
+                if os.path.exists(self.socket):
+                    os.unlink(self.socket)
+            self.launch(self.enter, log)
+            if not self.ssh_server:
+                self.run("kernel", "import", self.kernel() if self.enter else "debian", limit=600)
             # Builds the image, and fills the page cache, as the reference's files are in it too.
             for _ in range(2):
                 self.run("run", "--rm", "busybox", "--", "true", limit=120)
@@ -55,6 +63,13 @@ class Daemon:
             self.__exit__()
             raise
         return self
+
+    def launch(self, prefix, log):
+        self.process = subprocess.Popen(
+            [*prefix, self.covey, "daemon", "--root", self.root], stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+            start_new_session=True)
+        self.await_socket()
+        self.version = self.run("version")
 
     def kernel(self):
         """Debian's cloud kernel as a file: apt has no network where the daemon is."""
@@ -98,6 +113,14 @@ class Daemon:
                 return int(path.split("/")[2])
         return None
 
+    def stop_guard(self):
+        guard = self.guard()
+        if guard is not None:
+            os.kill(guard, signal.SIGTERM)
+            end = time.monotonic() + 10
+            while os.path.exists(f"/proc/{guard}") and time.monotonic() < end:
+                time.sleep(0.02)
+
     def __exit__(self, *_):
         try:
             if self.process and self.process.poll() is None:
@@ -110,12 +133,11 @@ class Daemon:
             if self.process and self.process.poll() is None:
                 self.process.kill()
                 self.process.wait()
-            guard = self.guard()
-            if guard is not None:
-                os.kill(guard, signal.SIGTERM)
-                end = time.monotonic() + 10
-                while os.path.exists(f"/proc/{guard}") and time.monotonic() < end:
-                    time.sleep(0.02)
+            self.stop_guard()
+            if self.enter and os.path.exists("/run/systemd/resolve"):
+                # The daemon's file for systemd-resolved would outlive the namespace.
+                subprocess.run([*self.enter, self.covey, "system", "uninstall", "--root", self.root],
+                               stdout=subprocess.DEVNULL, check=False)
             if os.path.ismount(f"{self.root}/run/memory"):
                 subprocess.run(["umount", f"{self.root}/run/memory"], check=False)
             instance = re.search(r"instance ([0-9a-f]{8})", getattr(self, "version", ""))

@@ -7,11 +7,12 @@ import tempfile
 import time
 from pathlib import Path
 
-from .daemon import Daemon
+from .defaults import default_daemon
 from .figures import Figure, alone, percentiles
 from .forks import timed, until
 from .stores import milliseconds
 
+# Each holds one of the 4,092 addresses of the default network, a /20.
 STOPPED = 1000
 BATCH = 250
 RUNNING = 200
@@ -19,7 +20,8 @@ RUNNING = 200
 
 def stopped_vms(_: None, rounds: int, programs: str) -> list[Figure]:
     """With 1,000 stopped VMs: `covey ps -a` against `covey version`, and then the daemon's memory after 12 s of idling."""
-    with Daemon(programs) as daemon:
+    with default_daemon(programs) as daemon:
+        assert daemon.process is not None
         try:
             for batch in range(STOPPED // BATCH):
                 options = ["--no-start", "--count", str(BATCH), "--name", f"batch{batch}"]

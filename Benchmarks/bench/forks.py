@@ -24,7 +24,7 @@ def timed(daemon, *arguments, limit=300):
 
 def cold(daemon, name, memory):
     """A cold boot to the agent's first answer."""
-    return timed(daemon, "run", "-d", "--wait", "ready", "--name", name, "--memory", memory, "busybox", "--",
+    return timed(daemon, "run", "-d", "--cold", "--wait", "ready", "--name", name, "--memory", memory, "busybox", "--",
                  *IDLE.split())[0]
 
 
@@ -112,7 +112,7 @@ def forks(daemon, rounds, programs):
     return figures
 
 
-def fork_many(daemon, rounds, programs):
+def fork_many(daemon, rounds, programs, counts=(1, 10, 50)):
     """fork-rate-N: N copies of an idle machine of 128 MiB by one `covey fork`, copies a second from its start to its end.
     fork-memory-N: what one of N copies has of memory for itself, read after a second of rest; reference: what a machine that has
     booted has. fork-host-N: what the machine and its N copies take of the host, their template once; reference: as many that
@@ -122,7 +122,7 @@ def fork_many(daemon, rounds, programs):
     whole = memory_of(daemon, ["alone"])[0][0]
     daemon.run("vm", "rm", "-f", "alone")
     figures = []
-    for count in (1, 10, 50):
+    for count in counts:
         # A fork wants room for each copy: 48 MiB and an eighth of its memory.
         if available() < count * 64 + 2048:
             print(f"  left out: {count} copies, for which the host has no memory")
@@ -142,6 +142,11 @@ def fork_many(daemon, rounds, programs):
         ]
         daemon.run("vm", "rm", "-f", "source", *names, limit=300)
     return figures
+
+
+def fork_memory(daemon, rounds, programs):
+    """fork-many with 10 forks only. fork-memory-10: the private memory of one fork. Reference: a booted VM."""
+    return fork_many(daemon, rounds, programs, counts=(10,))
 
 
 def longest_silence(daemon, name, *arguments):

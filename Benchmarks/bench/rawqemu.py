@@ -13,6 +13,8 @@ import socket
 import subprocess
 import time
 
+from .tap import isolated_tap
+
 MARKER = b"covey-raw-qemu: root mounted"
 
 
@@ -60,6 +62,7 @@ class RawQEMU:
         self.image = links["root.ext4"]
         # Covey's agent passes what it opens under fixed numbers, in the order of the plan.
         self.words = words
+        self.tap = isolated_tap() if "-netdev" in words else None
         program = f"{folder}/raw-init"
         subprocess.run(
             ["gcc", "-O2", "-static", "-o", program, os.path.dirname(__file__) + "/../raw-init.c"], check=True)
@@ -85,6 +88,9 @@ class RawQEMU:
         opened += [writing, sockets[0].fileno(), sockets[1].fileno()]
         opened += [os.open(path, flags) for path, flags in (
             (overlay, os.O_RDWR), (self.image, os.O_RDONLY), (self.tools, os.O_RDONLY), (os.devnull, os.O_RDWR))]
+        if self.tap:
+            # The writing end of the console's input comes before the tap.
+            opened += [os.open(os.devnull, os.O_RDWR), os.dup(self.tap.fileno())]
         # In two moves, so that no number is overwritten before it was copied.
         high = [os.dup2(number, 100 + index, inheritable=True) for index, number in enumerate(opened)]
         try:

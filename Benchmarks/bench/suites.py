@@ -14,7 +14,7 @@ from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
 from .density import interfaces, stopped_vms
 from .figures import alone, against
-from .forks import fork_many, forks, snapshot_pause, starts
+from .forks import fork_many, fork_memory, forks, snapshot_pause, starts
 from .http_api import http
 from .migration import migration, replication
 from .names import names
@@ -23,7 +23,7 @@ from .rawqemu import RawQEMU
 from .ssh import exec_ssh
 from .stores import leader_kill, store, watch_fanout
 from .tasks import metrics, task_rate, task_run
-from .templates import templates
+from .templates import concurrent_starts, templates
 
 
 def whole(command, environment, limit=60):
@@ -269,7 +269,8 @@ def pull(daemon, rounds, programs):
 # Name, function, whether it needs a daemon, whether it needs covey-bench.
 SUITES = {
     "cold-run": (cold_run, True, False),
-    "templates": (templates, False, False),
+    "templates": (templates, True, False),
+    "concurrent-starts": (concurrent_starts, True, False),
     "boot-timeline": (boot_timeline, True, False),
     "exec-rate": (exec_rate, True, True),
     "exec-ssh": (exec_ssh, True, False),
@@ -280,6 +281,7 @@ SUITES = {
     "starts": (starts, True, False),
     "forks": (forks, True, False),
     "fork-many": (fork_many, True, False),
+    "fork-memory": (fork_memory, True, False),
     "snapshot-pause": (snapshot_pause, True, False),
     "stopped-vms": (stopped_vms, False, False),
     "interfaces": (interfaces, False, True),

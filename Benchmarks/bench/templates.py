@@ -11,35 +11,28 @@ from .forks import available, memory_of, until
 from .rawqemu import RawQEMU
 
 STARTS = {"template": [], "cold": ["--cold"]}
+# An option with `=` is left to the full argument parser.
+LINES = {**STARTS, "parser": ["--label=parser=full"]}
 
 
-def templates(_daemon: object, rounds: int, programs: str) -> list[Figure]:
-    """run: to the first byte of output, from a template and with --cold. Reference: raw QEMU. ready: N starts at once."""
-    with Daemon(programs, boot_templates=8) as daemon:
-        def is_built() -> bool:
-            with open(f"{daemon.folder}/log", encoding="utf-8") as log:
-                return "boot template built" in log.read()
-
-        until("a boot template is built", is_built)
-        return single(daemon, 4 * rounds) + concurrent(daemon)
-
-
-def single(daemon: Daemon, rounds: int) -> list[Figure]:
-    """`covey run --rm busybox echo x` to its first byte; the reference is that of `cold-run`."""
-    taken: dict[str, list[float]] = {name: [] for name in ["raw", *STARTS]}
+def templates(daemon: Daemon, rounds: int, _programs: str) -> list[Figure]:
+    """`covey run --rm busybox echo x` to its first byte, from a template and with --cold. Reference: raw QEMU.
+    run-parser: from a template, with an option that takes the full argument parser."""
+    taken: dict[str, list[float]] = {name: [] for name in ["raw", *LINES]}
     with tempfile.TemporaryDirectory(prefix="covey-bench-raw-", dir="/tmp") as folder:
         daemon.run("vm", "create", "--cold", "--name", "model", "busybox")
         raw = RawQEMU(daemon.machine("model")["status"]["pid"], daemon.root, folder)
         daemon.run("vm", "rm", "-f", "model")
         raw.run()
-        for _ in range(rounds):
+        for _ in range(4 * rounds):
             taken["raw"].append(raw.run() * 1000)
-            for name, options in STARTS.items():
+            for name, options in LINES.items():
                 command = [daemon.covey, "run", "--rm", *options, "busybox", "echo", "x"]
                 taken[name].append(first_byte(command, daemon.environment) * 1000)
     return [
         *percentiles("run-template", taken["template"], taken["raw"], "raw QEMU", goal="at most 0.35"),
         *percentiles("run-cold", taken["cold"], taken["raw"], "raw QEMU", goal="at most 1.10"),
+        *percentiles("run-parser", taken["parser"], taken["template"], "run-template"),
     ]
 
 
@@ -51,7 +44,7 @@ def all_ready(daemon: Daemon, count: int) -> bool:
     return sum(condition.get("reason") == "Started" for condition in conditions) == count
 
 
-def concurrent(daemon: Daemon) -> list[Figure]:
+def concurrent_starts(daemon: Daemon, _rounds: int, _programs: str) -> list[Figure]:
     """Until all of N VMs that are created at once are ready, and the memory of each VMM a second later."""
     figures = []
     for count in (1, 10, 50):
