@@ -56,7 +56,8 @@ struct StackApplication: Sendable {
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: try await makeImage(resource)
         case .machines:
-            let made = try await client.createMachine(try await request(for: resource))
+            let kernel = MissingKernel(request: try await request(for: resource), quiet: quiet)
+            let made = try await kernel.createMachine(client)
             try await CreateWait(goal: .ready, limit: nil, quiet: quiet).wait(client, made)
         }
     }

@@ -37,7 +37,7 @@ struct WorkspaceOpening: Sendable {
             request.labels[WorkspaceNames.Label.base] = top.base
             request.labels[WorkspaceNames.Label.opened] = top.opened
             _ = try await MissingImage(name: request.image, quiet: quiet).fetch(client)
-            let made = try await client.createMachine(request)
+            let made = try await MissingKernel(request: request, quiet: quiet).createMachine(client)
             let id = made.subject.metadata.id.description
             do {
                 try await CreateWait(goal: .ready, limit: limit, quiet: quiet).wait(client, made)

@@ -47,7 +47,7 @@ struct VMCreateCommand: Verb {
                 try PlannedMachine(planned.subject, nodes: planned.nodes).show(global)
                 return 0
             }
-            let made = try await client.createMachine(request)
+            let made = try await MissingKernel(request: request, quiet: global.quiet).createMachine(client)
             try await CreateWait(goal: goal, limit: machine.timeout?.duration, quiet: global.quiet)
                 .wait(client, made)
             let now = goal == .created ? made.subject : try await client.machine(made.subject.metadata.id.description)

@@ -90,7 +90,9 @@ struct TaskRunCommand: Verb {
     func perform() async throws -> Int32 {
         try options.model.check()
         return try await global.connect { client in
-            let task = try await client.submitTask(try await request(client))
+            let submission = try await request(client)
+            let kernel = MissingKernel(request: submission.machine, quiet: global.quiet)
+            let task = try await kernel.importing(client) { try await client.submitTask(submission) }
             guard detach || options.cron != nil else { return try await follow(task, client).reportResult() }
             try global.printed.mutated(task, name: task.metadata.name)
             return 0

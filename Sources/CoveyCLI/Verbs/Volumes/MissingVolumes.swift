@@ -27,7 +27,8 @@ struct MissingVolumes: Sendable {
         do { _ = try await client.createMachine(request, dryRun: true) } catch let error as CoveyError
             where error.code == .notFound
         {
-            _ = try await client.createMachine(rest, dryRun: true)
+            let kernel = MissingKernel(request: rest, quiet: quiet, dryRun: dryRun)
+            _ = try await kernel.importing(client) { try await client.createMachine(kernel.request, dryRun: true) }
         }
         for name in missing {
             if !dryRun {

@@ -34,13 +34,16 @@ struct MachineRun: Action {
             request.program = try await process.program(
                 command, image: found, client: client, terminal: tty, input: interactive)
             let wish = try await MissingVolumes(dryRun: dryRun, quiet: global.quiet).create(for: request, client)
+            let kernel = MissingKernel(request: wish, quiet: global.quiet, dryRun: dryRun)
             guard dryRun || detach || request.noStart else {
-                let made = try await client.createMachine(wish)
+                let made = try await kernel.createMachine(client)
                 sayIfPending(made.subject)
                 return try await follow(client, made.subject, made.operation)
             }
+            if count != nil { try await kernel.importAhead(client) }
             return try await makeEach { name in
-                try await client.createMachine(count == nil ? wish : try await named(name, wish), dryRun: dryRun)
+                if count == nil { return try await kernel.createMachine(client) }
+                return try await client.createMachine(try await named(name, wish), dryRun: dryRun)
             } finish: { made in
                 if dryRun {
                     try PlannedMachine(made.subject, nodes: made.nodes).show(global)
