@@ -103,4 +103,7 @@ enum Soak {
 
     /// A number that a soak raises.
     static func count(_ gate: Int, soak: Int) -> Int { isOn ? soak : gate }
+
+    /// The cases of the gate, and in a soak the others too.
+    static func cases(_ gate: [String], more: [String]) -> [String] { isOn ? gate + more : gate }
 }

@@ -11,6 +11,26 @@ enum RunCache {
 
     /// The directory of a fixture. The first caller fills it while the others wait; after a failure the next one tries.
     static func directory(_ name: String, fill: (String) async throws -> Void) async throws -> String {
+        try await directory(name, below: root, fill: fill)
+    }
+
+    /// A fixture that does not depend on the product. `COVEY_FIXTURES` keeps it between runs.
+    ///
+    /// - Parameters:
+    ///   - name: The start of its directory's name.
+    ///   - recipe: The text of all that builds it; another text gives another fixture.
+    ///   - fill: Builds it in a directory, which is then renamed from `PATH.new` to `PATH`.
+    /// - Returns: Its directory.
+    /// - Throws: The error of `fill`.
+    static func persistent(_ name: String, recipe: String, fill: (String) async throws -> Void) async throws -> String {
+        let digest = try await runProgram("sha256sum", [], input: Array(recipe.utf8)).text.prefix(16)
+        let kept: String? = getenv("COVEY_FIXTURES").map { String(cString: $0) }
+        return try await directory("\(name)-\(digest)", below: kept ?? root, fill: fill)
+    }
+
+    private static func directory(_ name: String, below root: String, fill: (String) async throws -> Void) async throws
+        -> String
+    {
         let path = "\(root)/\(name)"
         if fileExists(path) { return path }
         try makeFolder(root, mode: 0o755)

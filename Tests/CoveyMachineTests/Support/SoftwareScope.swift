@@ -19,12 +19,34 @@ struct SoftwareScope: SuiteTrait, TestScoping {
     }
 
     @TaskLocal static var current: Fixture?
-    static let scripts = "\(parentFolder(#filePath))/../Images"
+    static let scripts = "\(Programs.checkout)/Tests/CoveyMachineTests/Images"
 
     /// Runs a step of an image's build.
     static func build(_ words: [String]) async throws {
         let outcome = try await runProgram(words[0], Array(words.dropFirst()), limit: .seconds(900))
         guard outcome.code == 0 else { throw CoveyError(.failure, "\(words): \(outcome)") }
+    }
+
+    /// The directory with the images' `root`, and the `storage` of a registry that has them. Tests only read it.
+    private static func images(_ registry: TestRegistry, in network: TestNetwork) async throws -> String {
+        let packages = "postgresql-15,nginx-light,redis-server,python3,crun"
+        let names = ["postgres", "nginx", "redis", "python"]
+        let layout = """
+            install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data
+            install -d -o postgres -g postgres -m 2775 /run/postgresql
+            ln -sf /dev/stdout /var/log/nginx/access.log
+            ln -sf /dev/stderr /var/log/nginx/error.log
+            sed -i 's/error.log;/error.log notice;/' /etc/nginx/nginx.conf
+            """
+        let sources = try await runScript(#"cat "$1"/*.sh "$1"/*.py"#, scripts).text
+        let recipe = "\(packages) \(names) \(layout) \(sources)"
+        return try await RunCache.persistent("software", recipe: recipe) { directory in
+            let root = "\(directory)/root"
+            try await build(["\(scripts)/base.sh", root, packages])
+            try await build(["chroot", root, "sh", "-ec", layout])
+            try await build(network.enterHost + ["\(scripts)/publish.py", root, registry.host] + names)
+            try await runScript(#"rm -r "$1/root.oci"; mv "$2/storage" "$1/""#, directory, registry.folder)
+        }
     }
 
     func provideScope(
@@ -33,20 +55,9 @@ struct SoftwareScope: SuiteTrait, TestScoping {
         try await TestNetwork.with { network in
             let registry = try await TestRegistry(in: network)
             defer { withExtendedLifetime(registry) {} }
-            let root = "\(registry.folder)/root"
-            try await Self.build([
-                "\(Self.scripts)/base.sh", root, "postgresql-15,nginx-light,redis-server,python3,crun",
-            ])
-            let layout = """
-                install -d -o postgres -g postgres -m 700 /var/lib/postgresql/data
-                install -d -o postgres -g postgres -m 2775 /run/postgresql
-                ln -sf /dev/stdout /var/log/nginx/access.log
-                ln -sf /dev/stderr /var/log/nginx/error.log
-                sed -i 's/error.log;/error.log notice;/' /etc/nginx/nginx.conf
-                """
-            try await Self.build(["chroot", root, "sh", "-ec", layout])
-            let names = ["postgres", "nginx", "redis", "python"]
-            try await Self.build(network.enterHost + ["\(Self.scripts)/publish.py", root, registry.host] + names)
+            let images = try await Self.images(registry, in: network)
+            try await runScript(#"cp -a "$1/storage" "$2/""#, images, registry.folder)
+            let root = "\(images)/root"
             try await TestHost.with(
                 configuration: "registry:\n  plain-http: \(registry.host)\n", in: network, kernel: true
             ) { host in

@@ -24,10 +24,12 @@ extension TestHost {
         if !problems.isEmpty { await attempt("reading the log") { problems.append(try logTail()) } }
         await attempt("ending etcd") { try await endStore() }
         await attempt("cleaning up") { try await sweep() }
+        namespace?.end()
         return problems
     }
 
-    private func removeMachines() async throws {
+    /// Deletes all VMs, and fails if the doctor then finds a leak.
+    func removeMachines() async throws {
         guard try instance() != nil else { return }
         _ = try reaped()
         if daemon == nil { try await start() }

@@ -23,7 +23,7 @@ extension TestHost {
 
     private static func template() async throws -> String {
         try await RunCache.directory("root") { directory in
-            try await TestHost.with { host in
+            try await TestHost.with(networking: false) { host in
                 try await host.importKernel()
                 try await host.stopDaemon()
                 try await runScript(#"cp -a "$1/state" "$1/images" "$1/kernels" "$2/""#, host.root, directory)

@@ -34,26 +34,38 @@ final class TestHost: Sendable {
     let etcd: TestEtcd?
     /// What ends every configuration file.
     private let fixed: String
+    /// The namespace of a host that has VM networking but no ``TestNetwork``.
+    let namespace: HostNamespace?
+    private let templates: Bool
 
     /// A host that runs nothing.
     ///
     /// - Parameters:
     ///   - programs: The programs' folder; nil is what is under test.
     ///   - wrapper: A command that executes the daemon.
+    ///   - networking: Without `network`: true gives the daemon a namespace of its own. False turns VM networking off,
+    ///     and the daemon reaches apt and the servers on the tests' loopback.
+    ///   - templates: False saves the boot that builds a template, where the daemon starts too few VMs to use it.
     init(
         configuration: String = "", in network: TestNetwork? = nil, store: Store = .ofRun, programs: String? = nil,
-        wrapper: [String] = [], folder: String = "/tmp/cvy-m-\(UInt32.random(in: .min ... .max))"
+        wrapper: [String] = [], folder: String = "/tmp/cvy-m-\(UInt32.random(in: .min ... .max))",
+        networking: Bool = false, templates: Bool = true
     ) async throws {
         let shared = try await Programs.shared()
         self.programs = programs.map { Programs(folder: $0, kernelPackage: shared.kernelPackage) } ?? shared
-        enter = (network?.enterHost ?? []) + wrapper
+        self.templates = templates
         self.folder = folder
         try makeFolder(folder, mode: 0o755)
         try makeFolder("\(folder)/r", mode: 0o755)
-        fixed = network == nil ? "\nnetwork:\n  mode: off\n" : ""
+        var own: HostNamespace?
+        if network == nil && networking { own = try await HostNamespace.of(folder) }
+        namespace = own
+        let inside: [String] = network?.enterHost ?? own?.enter ?? []
+        enter = inside + wrapper
+        fixed = inside.isEmpty ? "\nnetwork:\n  mode: off\n" : ""
         var configuration = configuration
         if case .ofRun = store, getenv("COVEY_TEST_STORE").map({ String(cString: $0) }) == "etcd" {
-            let etcd = try TestEtcd(folder, enter: network?.enterHost ?? [])
+            let etcd = try TestEtcd(folder, enter: inside)
             try etcd.start()
             configuration += "\nstore: \(etcd.address())\n"
             self.etcd = etcd
@@ -82,8 +94,10 @@ final class TestHost: Sendable {
 
     /// Runs `covey` with these arguments.
     func run(_ arguments: [String], input: [UInt8] = [], limit: Duration = .seconds(90)) async throws -> Outcome {
-        try await runProgram(
-            programs.covey, arguments, environment: ["COVEY_HOST": socket], input: input,
+        // The doctor examines the network namespace that it runs in.
+        let words: [String] = (namespace?.enter ?? []) + [programs.covey] + arguments
+        return try await runProgram(
+            words[0], Array(words.dropFirst()), environment: ["COVEY_HOST": socket], input: input,
             limit: limit)
     }
 
@@ -135,6 +149,9 @@ final class TestHost: Sendable {
             try await eventually("vm \(name) is \(phase)", within: limit) {
                 let now = try await inspect(name)
                 view = now
+                if now.status.phase != phase && ["stopped", "failed"].contains(phase) {
+                    _ = try await run("vm", "wait", name, "--for", "stopped", "--timeout", "10s")
+                }
                 return now.status.phase == phase
             }
         } catch { throw CoveyError(.deadline, "\(error); it is \(view?.status.phase ?? "not to be seen")") }
@@ -160,6 +177,7 @@ final class TestHost: Sendable {
         // Address randomisation makes QEMU 7.2 translate the libraries again for every process.
         var environment = ["COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"]
         environment["COVEY_FAULT_POINT"] = faultPoint
+        if !templates { environment["COVEY_MACHINE_BOOT_TEMPLATES"] = "0" }
         let child = try Child(
             enter + [programs.covey, "daemon", "--root", root],
             environment: environment, log: log)

@@ -38,7 +38,7 @@ final class TestNetwork: Sendable {
                 try HostProcess.all().contains { $0.pid == child.pid && $0.program == "sleep" }
             }
         }
-        let script = "\(parentFolder(#filePath))/../Internet/internet.py"
+        let script = "\(Programs.checkout)/Tests/CoveyMachineTests/Internet/internet.py"
         let setup = """
             set -e
             ip link set lo up

@@ -7,8 +7,12 @@ final class TestRegistry: Sendable {
     let folder: String
     let host: String
     private let process: Child
+    private let enter: [String]
 
-    init(in network: TestNetwork? = nil) async throws {
+    /// Listens in a network, or else in the namespace of a host, or else on the tests' loopback.
+    init(in network: TestNetwork? = nil, beside daemon: TestHost? = nil) async throws {
+        let inside: [String] = network?.enterHost ?? daemon?.namespace?.enter ?? []
+        enter = inside
         folder = "/tmp/cvy-m-registry-\(UInt32.random(in: .min ... .max))"
         try makeFolder(folder, mode: 0o755)
         let file = "\(folder)/config.yml"
@@ -21,7 +25,7 @@ final class TestRegistry: Sendable {
             """
         try writeFileAtomically(file, Array(settings.utf8))
         let log = "\(folder)/log"
-        process = try Child((network?.enterHost ?? []) + ["/usr/bin/docker-registry", "serve", file], log: log)
+        process = try Child(inside + ["/usr/bin/docker-registry", "serve", file], log: log)
         var port = ""
         try await eventually("docker-registry listens") {
             let text = String(decoding: try readFile(log), as: UTF8.self)
@@ -63,7 +67,7 @@ final class TestRegistry: Sendable {
             skopeo --insecure-policy copy -q --dest-tls-verify=false \
                 oci:layout:\(image) docker://\(host)/test/\(image):1
             """
-        let outcome = try await runProgram("bash", ["-ceu", all], limit: limit)
+        let outcome = try await runProgram("env", enter + ["bash", "-ceu", all], limit: limit)
         guard outcome.code == 0 else { throw CoveyError(.failure, "the image was not made: \(outcome)") }
     }
 
