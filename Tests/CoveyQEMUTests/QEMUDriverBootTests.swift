@@ -267,12 +267,13 @@ struct QEMUDriverBootTests {
         }
     }
 
-    @Test("ten machines in a row come up while two loops keep the host busy")
+    @Test("machines in a row come up while two loops keep the host busy")
     func busyHost() async throws {
         let loops = BusyLoops(2)
         defer { loops.stop() }
         var booted = 0
-        for _ in 0..<10 {
+        let count = getenv("COVEY_SOAK") == nil ? 2 : 10
+        for _ in 0..<count {
             try await MachineRun.with("poweroff") { run in
                 let vmm = try await run.launch()
                 try await vmm.resume()
@@ -281,7 +282,7 @@ struct QEMUDriverBootTests {
                 booted += 1
             }
         }
-        #expect(booted == 10)
+        #expect(booted == count)
     }
 }
 

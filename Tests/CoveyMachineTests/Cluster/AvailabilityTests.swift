@@ -7,7 +7,7 @@ import Testing
 struct AvailabilityTests {
     @Test("they are migrated and drained, and fail over from a frozen daemon and from a dead host")
     func life() async throws {
-        try await LocalCluster.with { cluster in
+        try await LocalCluster.with(settings: ["COVEY_MACHINE_BOOT_TEMPLATES": "0"]) { cluster in
             let a = cluster.a
             try await cluster.form()
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)

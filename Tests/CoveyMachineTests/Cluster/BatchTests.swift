@@ -7,7 +7,7 @@ import Testing
 struct BatchTests {
     private struct Listed: Decodable { let items: [BatchTask] }
 
-    private let count = Soak.count(4, soak: 60)
+    private let count = Soak.count(3, soak: 60)
 
     @Test("the alert rules pass promtool's tests")
     func rules() async throws {
@@ -18,7 +18,9 @@ struct BatchTests {
 
     @Test("tasks outlive a node and the leader, and Prometheus and a trace collector see it")
     func life() async throws {
-        try await LocalCluster.with(settings: ClusterMonitor.settings) { cluster in
+        var settings = ClusterMonitor.settings
+        if !Soak.isOn { settings["COVEY_MACHINE_BOOT_TEMPLATES"] = "0" }
+        try await LocalCluster.with(settings: settings) { cluster in
             // The collector is not there yet.
             try await cluster.form()
             let monitor = try await ClusterMonitor(cluster)

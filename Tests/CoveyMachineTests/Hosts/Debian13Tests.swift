@@ -104,17 +104,22 @@ extension TestHost {
         packages: [String] = [], configuration: String = "", _ body: (TestHost) async throws -> Void
     ) async throws {
         let script = "\(Programs.checkout)/scripts/debian13"
-        let directory = "/tmp/cvy-debian13-\(UInt32.random(in: .min ... .max))"
-        let host = try await TestHost(configuration: configuration, store: .given, wrapper: [script, "run", directory])
+        let recipe = try readText(script) + packages.joined(separator: " ")
+        let directory = try await RunCache.persistent("debian13", recipe: recipe) { staging in
+            try await SoftwareScope.build([script, "unpack", staging] + packages)
+            try await runScript(
+                #"sed -i "s|$1|${1%.new}|" "$1/apt.conf" "$1/root/etc/apt/apt.conf.d/zz-debian13""#, staging)
+        }
+        // The mirror may have replaced the kernel since an earlier run.
+        try await runScript(#"flock "$1" apt-get -c "$1/apt.conf" -qq update"#, directory)
+        let host = try await TestHost(
+            configuration: configuration, store: .given, wrapper: [script, "run", directory], templates: Soak.isOn)
         do {
-            let unpacked = try await runProgram(script, ["unpack", directory] + packages, limit: .seconds(600))
-            try #require(unpacked.code == 0, "\(unpacked)")
             try await host.start()
             try await host.succeed("kernel", "import", "debian", limit: .seconds(300))
             try await body(host)
         } catch { Issue.record(error) }
         #expect(await host.end() == [])
-        try removeTree(directory)
     }
 
     /// What the binary of a running process prints for `--version`.

@@ -30,11 +30,11 @@ struct HostConditionTests {
         }
     }
 
-    @Test("without a kernel a machine is refused, and nothing stays")
+    @Test("without a kernel and a package mirror a VM is refused, and nothing stays")
     func noKernel() async throws {
         try await TestHost.with { host in
             for (arguments, code) in [
-                (["vm", "create", "busybox"], 3), (["run", "--rm", "busybox", "--", "true"], 125),
+                (["vm", "create", "--dry-run", "busybox"], 3), (["run", "--rm", "busybox", "--", "true"], 125),
             ] as [([String], Int32)] {
                 let outcome = try await host.run(arguments)
                 #expect(outcome.code == code && outcome.error.contains("covey kernel import"), "\(outcome)")
@@ -62,8 +62,8 @@ struct HostConditionTests {
 
     @Test("two daemons with roots of their own know nothing of each other, and machines may have the same name")
     func twoDaemons() async throws {
-        try await TestHost.with(kernel: true) { first in
-            try await TestHost.with(kernel: true) { second in
+        try await TestHost.with(kernel: true, templates: false) { first in
+            try await TestHost.with(kernel: true, templates: false) { second in
                 for host in [first, second] {
                     try await host.succeed("vm", "create", "--name", "same", "busybox")
                 }
@@ -87,7 +87,7 @@ struct HostConditionTests {
 
     @Test("a record that nobody can read is left as it is and reported; its machine runs on, and is ours again after")
     func corruptRecord() async throws {
-        try await TestHost.with(kernel: true) { host in
+        try await TestHost.with(kernel: true, templates: false) { host in
             for name in ["hurt", "well"] { try await host.succeed("vm", "create", "--name", name, "busybox") }
             let before = try await host.inspect("hurt")
             let boot = try await host.bootID("hurt")

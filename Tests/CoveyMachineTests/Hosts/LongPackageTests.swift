@@ -22,7 +22,7 @@ struct LongPackageTests {
     /// Goes through it all; false where the emulated processor broke the machine in between.
     private func isDone(_ package: String, _ next: String) async throws -> Bool {
         var isDone = true
-        try await TestHost.with { outer in
+        try await TestHost.with(networking: false) { outer in
             let host = try await PackagedHost(outer, package: package)
             do {
                 try await install(host, package)

@@ -3,15 +3,15 @@ import CoveySystem
 import Testing
 
 /// A daemon, its machines and an internet, in namespaces.
-@Suite("Networks of machines", .tags(.machine), .serialized)
+@Suite("Networks of machines", .tags(.machine), .serialized, NetworkScope())
 struct NetworkTests {
     /// A host with a kernel in a network of its own.
     static func with(
-        _ configuration: String = "", _ body: (TestHost, TestNetwork) async throws -> Void
+        _ configuration: String = "", templates: Bool = true, _ body: (TestHost, TestNetwork) async throws -> Void
     ) async throws {
         try await TestNetwork.with { network in
             let text = "network:\n  resolvers: 203.0.113.53\n  names: 127.0.0.86:53\n  taps: 2\n\(configuration)"
-            try await TestHost.with(configuration: text, in: network, kernel: true) { host in
+            try await TestHost.with(configuration: text, in: network, kernel: true, templates: templates) { host in
                 try await body(host, network)
             }
         }
@@ -19,7 +19,7 @@ struct NetworkTests {
 
     @Test("a machine reaches the outside by address and by name, and other machines by name, over restarts")
     func reach() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkScope.use { host, network in
             try network.answer(["web.example": ["203.0.113.1"]])
             try await host.create("one")
             try await host.create("two")
@@ -71,32 +71,9 @@ struct NetworkTests {
         }
     }
 
-    @Test("names and networks go on when the daemon is replaced, and packets while none is there")
-    func daemonDeath() async throws {
-        try await NetworkTests.with { host, network in
-            try await host.create("one", "-p", "8080:80")
-            try await host.serve("one", "hello")
-            #expect(try await network.run("timeout 5 busybox wget -qO- http://127.0.0.1:8080/x").text == "hello\n")
-            let address = try await host.address("one")
-            try await host.killDaemon()
-            let alone = try await network.run(
-                "timeout 5 busybox wget -qO- http://127.0.0.1:8080/x; busybox ping -c 1 -W 3 \(address)")
-            #expect(alone.code == 0 && alone.text.contains("hello"), "\(alone)")
-            try await host.start()
-            let after = try await host.guest("one", "timeout 5 wget -qO- http://203.0.113.1/")
-            #expect(after.text.contains("203.0.113.1 from"), "\(after)")
-            #expect(try await network.run("timeout 5 busybox wget -qO- http://127.0.0.1:8080/x").text == "hello\n")
-            try await host.create("two")
-            #expect(try await host.guest("two", "ping -c 1 -W 3 one.vm").code == 0)
-            try await host.succeed("vm", "rm", "-f", "one", "two")
-            let links = try await network.succeed("ip -o link").text
-            #expect(!links.contains("master b"), "no tap is on a bridge: \(links)")
-        }
-    }
-
     @Test("published ports answer on loopback, on the host's address and from outside, as they were asked for")
     func published() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkScope.use { host, network in
             try await host.create(
                 "web", "-p", "8080:80", "-p", "198.51.100.2:8081:80", "-p", "0.0.0.0:9000-9001:7000-7001/udp")
             try await host.serve("web", "hello")
@@ -136,7 +113,7 @@ struct NetworkTests {
 
     @Test("networks are apart, the host is out of reach, and forged sources get nowhere")
     func isolation() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkScope.use { host, network in
             try await host.succeed("network", "create", "blue", "--block", "10.201.0.0/24")
             try await host.succeed("network", "create", "red", "--block", "10.202.0.0/24")
             try await host.create("one", "--network", "blue:ip=10.201.0.10")
@@ -202,7 +179,7 @@ struct NetworkTests {
 
     @Test("an allow-list opens what it names: an address, a name whose answer changes, and no other resolver")
     func egress() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkScope.use { host, network in
             try network.answer(["web.example": ["203.0.113.1"], "evil.example": ["203.0.113.2"]])
             try await host.create("one", "--egress", "web.example:80")
             func get(_ place: String) async throws -> Outcome {
@@ -253,7 +230,7 @@ struct NetworkTests {
 
     @Test("IPv6 goes end to end, and a network without it has none")
     func sixth() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkScope.use { host, network in
             try await host.succeed(
                 "network", "create", "six", "--block", "10.203.0.0/24", "--block6", "fd12:3456:789a:1::/64")
             try await host.create("one", "--network", "six")
@@ -268,6 +245,30 @@ struct NetworkTests {
             #expect(none.text.isEmpty, "\(none)")
             let unreached = try await host.guest("four", "ping -6 -c 1 -W 2 2001:db8:2::1")
             #expect(unreached.code != 0, "\(unreached)")
+        }
+    }
+
+    // After the other users of the host, since its boot template ends with the daemon.
+    @Test("names and networks go on when the daemon is replaced, and packets while none is there")
+    func daemonDeath() async throws {
+        try await NetworkScope.use { host, network in
+            try await host.create("one", "-p", "8080:80")
+            try await host.serve("one", "hello")
+            #expect(try await network.run("timeout 5 busybox wget -qO- http://127.0.0.1:8080/x").text == "hello\n")
+            let address = try await host.address("one")
+            try await host.killDaemon()
+            let alone = try await network.run(
+                "timeout 5 busybox wget -qO- http://127.0.0.1:8080/x; busybox ping -c 1 -W 3 \(address)")
+            #expect(alone.code == 0 && alone.text.contains("hello"), "\(alone)")
+            try await host.start()
+            let after = try await host.guest("one", "timeout 5 wget -qO- http://203.0.113.1/")
+            #expect(after.text.contains("203.0.113.1 from"), "\(after)")
+            #expect(try await network.run("timeout 5 busybox wget -qO- http://127.0.0.1:8080/x").text == "hello\n")
+            try await host.create("two")
+            #expect(try await host.guest("two", "ping -c 1 -W 3 one.vm").code == 0)
+            try await host.succeed("vm", "rm", "-f", "one", "two")
+            let links = try await network.succeed("ip -o link").text
+            #expect(!links.contains("master b"), "no tap is on a bridge: \(links)")
         }
     }
 
@@ -288,7 +289,7 @@ struct NetworkTests {
                 """)
             let before = try await network.snapshot()
             let text = "network:\n  resolvers: 203.0.113.53\n  taps: 2\n"
-            try await TestHost.with(configuration: text, in: network, kernel: true) { host in
+            try await TestHost.with(configuration: text, in: network, kernel: true, templates: false) { host in
                 try await host.create("one", "-p", "8080:80")
                 let during = try await network.snapshot()
                 #expect(during != before)

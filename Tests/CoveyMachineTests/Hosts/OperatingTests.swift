@@ -26,7 +26,7 @@ struct OperatingTests {
 
     @Test("the doctor finds no failure on a host that runs machines, and names versions of all that runs")
     func healthy() async throws {
-        try await TestHost.with(kernel: true) { host in
+        try await TestHost.with(kernel: true, templates: false) { host in
             try await host.succeed("vm", "create", "--name", "web", "busybox")
             let found = try await findings(host)
             #expect(found.filter { $0.value.state == "failure" }.isEmpty, "\(found)")
@@ -40,7 +40,7 @@ struct OperatingTests {
 
     @Test("the doctor tells a dead daemon, a damaged store and a folder open to others, and closes that")
     func broken() async throws {
-        try await TestHost.with { host in
+        try await TestHost.with(networking: false) { host in
             try await host.stopDaemon()
             var found = try await findings(host)
             #expect(found["daemon.answers"]?.state == "failure" && found["store.readable"]?.state == "pass", "\(found)")
@@ -71,7 +71,7 @@ struct OperatingTests {
 
     @Test("a start that lacks a file of its kernel fails at once, and says what to do")
     func preflight() async throws {
-        try await TestHost.with(kernel: true) { host in
+        try await TestHost.with(kernel: true, templates: false) { host in
             try await host.succeed("vm", "create", "--name", "web", "--no-start", "busybox")
             for kernel in try listFolder("\(host.root)/kernels") where !kernel.hasPrefix(".") {
                 try removeFile("\(host.root)/kernels/\(kernel)/vmlinux")
@@ -84,7 +84,7 @@ struct OperatingTests {
 
     @Test("the configuration is read again without a restart; what waits for one is told; a bad file changes nothing")
     func reload() async throws {
-        try await TestHost.with(configuration: "log:\n  level: info\n") { host in
+        try await TestHost.with(configuration: "log:\n  level: info\n", kernel: true) { host in
             func level() async throws -> String {
                 try await host.succeed("system", "log-level", "-q").lines.first ?? ""
             }
@@ -94,7 +94,6 @@ struct OperatingTests {
             try host.configure("log:\n  level: warning\nmachine:\n  memory: 384M\nconsole:\n  limit: 1M\n")
             try hangUp(host)
             try await eventually("the level of the file holds") { try await level() == "warning" }
-            try await host.importKernel()
             try await host.succeed("vm", "create", "--name", "big", "--no-start", "busybox")
             #expect(try await host.succeed("vm", "inspect", "big", "-o", "json").text.contains("402653184"))
             try await host.succeed("vm", "rm", "big")
@@ -114,7 +113,7 @@ struct OperatingTests {
 
     @Test("a support archive has what helps and no secrets, also with the daemon dead")
     func bundle() async throws {
-        try await TestHost.with(kernel: true) { host in
+        try await TestHost.with(kernel: true, templates: false) { host in
             let secrets = ["s3cr3t-of-env", "s3cr3t-of-args", "s3cr3t-on-console", "s3cr3t-of-proxy"]
             try host.configure("guest:\n  proxy: http://ann:\(secrets[3])@127.0.0.1:3128\n")
             try await host.succeed(

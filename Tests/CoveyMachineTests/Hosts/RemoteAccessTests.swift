@@ -57,7 +57,7 @@ struct RemoteAccessTests {
     @Test("with a token from Python's grpcio, and by covey login with a token, a certificate or a JWT")
     func credentials() async throws {
         try await TestNetwork.with { network in
-            try await TestHost.with(in: network, start: false) { host in
+            try await TestHost.with(in: network, start: false, templates: false) { host in
                 let folder = host.folder
                 let jwt = try await runScript(Self.credentials, folder, Programs.checkout).lines.joined()
                 try host.configure(

@@ -22,7 +22,7 @@ struct UFWTests {
 
     @Test("after doctor --fix a VM has network, DNS and published ports, also after a reload")
     func fix() async throws {
-        try await NetworkTests.with { host, network in
+        try await NetworkTests.with(templates: false) { host, network in
             let ufw = try await unpack(into: "\(host.folder)/ufw")
             try await network.succeed("\(ufw) start")
             try network.answer(["web.example": ["203.0.113.1"]])

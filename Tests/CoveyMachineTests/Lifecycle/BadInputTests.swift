@@ -2,7 +2,7 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("What bad input gets", .tags(.machine), .serialized, .host)
+@Suite("What bad input gets", .tags(.machine), .serialized, .sharedHost)
 struct BadInputTests {
     struct Refusal: Sendable, CustomTestStringConvertible {
         var arguments: [String]

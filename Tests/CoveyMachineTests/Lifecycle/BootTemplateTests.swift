@@ -41,7 +41,8 @@ struct BootTemplateTests {
             "cat /proc/sys/kernel/random/boot_id; od -An -N16 -tx1 /dev/urandom; hostname; date +%s; "
             + "grep -c . /sys/block/vda/size; df -m / | awk 'NR == 2 { print $2 }'; ls /mine; touch /mine"
         var seen: [Set<String>] = Array(repeating: [], count: 4)
-        for number in 1...20 {
+        let count = Soak.count(4, soak: 20)
+        for number in 1...count {
             let (name, size) = ("v\(number)", number % 2 + 1)
             #expect(try await create(host, name, "--disk", "\(size)G"))
             let before = seconds()
@@ -53,7 +54,7 @@ struct BootTemplateTests {
             #expect((size * 900...size * 1024).contains(try #require(Int(lines[5]))))
             try await host.succeed("vm", "rm", "-f", name)
         }
-        #expect(seen.map(\.count) == [20, 20, 20, 20])
+        #expect(seen.map(\.count) == [count, count, count, count])
     }
 
     @Test("such a VM keeps the seed off its console, and can be forked, snapshotted and suspended")

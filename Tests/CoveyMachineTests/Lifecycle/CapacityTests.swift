@@ -2,7 +2,9 @@ import Testing
 
 @Suite("Capacity on a standalone host", .tags(.machine))
 struct CapacityTests {
-    @Test("with a policy, a VM waits for room, says why, and preempts a less important one that then returns", .host)
+    @Test(
+        "with a policy, a VM waits for room, says why, and preempts a less important one that then returns",
+        .host(templates: false))
     func policy() async throws {
         let host = try await TestHost.current()
         let node = try #require(try await host.succeed("node", "ls", "-q").lines.first)

@@ -28,7 +28,7 @@ private struct CoveyTestFailure: Error, CustomStringConvertible {
     var description: String { "\(outcome)" }
 }
 
-@Suite("Changing machines", .tags(.machine), .serialized, .host)
+@Suite("Changing machines", .tags(.machine), .serialized, .sharedHost)
 struct ChangeTests {
     @Test("the disk of a machine grows while it runs, and its CPUs and memory are there after the next start")
     func set() async throws {

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Glibc
 import Testing
 
-@Suite("What happens is told", .tags(.machine), .host)
+@Suite("What happens is told", .tags(.machine), .sharedHost)
 struct EventTests {
     private struct Listing: Decodable {
         struct Item: Decodable {

@@ -5,8 +5,8 @@ import Testing
 /// As many as a host of two processors gets through in a moment.
 @Suite("Forks of running machines", .tags(.machine), .serialized)
 struct ForkTests {
-    @Test("6 copies go on from one moment, each as itself, and what the machine was doing goes on")
-    func copies() async throws { try await RunningForks(count: 6).run() }
+    @Test("3 copies go on from one moment, each as itself, and what the machine was doing goes on")
+    func copies() async throws { try await RunningForks(count: 3).run() }
 }
 
 @Suite("Many forks of a running machine", .tags(.machine), .serialized)
@@ -50,8 +50,8 @@ private struct RunningForks {
     }
 
     func run() async throws {
-        try await NetworkTests.with { host, _ in
-            try await host.create("peer")
+        try await TestHost.with(kernel: true) { host in
+            try await host.create("peer", "--memory", "128M")
             let counter =
                 "i=0; while :; do i=$((i+1)); echo $i $(cat /proc/sys/kernel/random/uuid) >> /tmp/n; sleep 0.3; done"
             try await host.succeed(

@@ -3,7 +3,7 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("The end of a run, and what follows it", .tags(.machine), .host)
+@Suite("The end of a run, and what follows it", .tags(.machine), .sharedHost)
 struct LifeTests {
     @Test("a program that ignores TERM is ended when its time is up")
     func ignoresTerm() async throws {

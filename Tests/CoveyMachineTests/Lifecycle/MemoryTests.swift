@@ -3,7 +3,7 @@ import CoveySystem
 import FoundationEssentials
 import Testing
 
-@Suite("Memory of real machines", .tags(.machine), .serialized, .host)
+@Suite("Memory of real machines", .tags(.machine), .serialized, .sharedHost)
 struct MemoryTests {
     /// An item of `covey vm stats -o json`.
     private struct Use: Decodable {
@@ -30,7 +30,7 @@ struct MemoryTests {
     @Test("memory that a program had is the host's again once it has ended")
     func givenBack() async throws {
         let host = try await TestHost.current()
-        try await host.create("roomy", "--memory", "384M")
+        try await host.create("roomy", "--cold", "--memory", "384M")
         try await eventually("it tells what is free", within: .seconds(60)) { try await tells(host, "roomy") }
         // The program has all of its memory before the first byte is out, and ends with its reader.
         let holds = """
@@ -53,7 +53,7 @@ struct MemoryTests {
     @Test("what copies have in common is counted once, and is gone with the last that has it")
     func template() async throws {
         let host = try await TestHost.current()
-        try await host.create("mold", "--memory", "128M")
+        try await host.create("mold")
         let id = try await host.inspect("mold").id
         let own = try await figures(host, "mold")
         #expect(own.template == nil && own.sharedMemoryBytes == 0)

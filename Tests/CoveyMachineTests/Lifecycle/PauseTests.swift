@@ -2,7 +2,7 @@ import CoveyModel
 import CoveySystem
 import Testing
 
-@Suite("Pauses and health", .tags(.machine), .serialized, .host)
+@Suite("Pauses and health", .tags(.machine), .serialized, .host(templates: false))
 struct PauseTests {
     @Test("a paused machine stands still over a daemon's death, refuses what it could not answer, and goes on")
     func pause() async throws {
@@ -40,7 +40,7 @@ struct PauseTests {
         try await host.succeed("vm", "rm", "-f", "still")
     }
 
-    @Test("a machine that is not well is started again, and is well then")
+    @Test("a machine that is not well is started again, and is well then", .sharedHost)
     func unhealthy() async throws {
         let host = try await TestHost.current()
         try await host.succeed(

@@ -1,7 +1,7 @@
 import CoveySystem
 import Testing
 
-@Suite("A machine from one command", .tags(.machine), .host)
+@Suite("A machine from one command", .tags(.machine), .sharedHost)
 struct RunTests {
     @Test("output, standard error and exit code of the program are passed on")
     func output() async throws {
@@ -107,7 +107,7 @@ struct RunTests {
         try await host.succeed("vm", "create", "--cold", "--name", "timed", "busybox")
         let whole = begin.duration(to: .now)
         let stages = try await host.inspect("timed").status.timeline
-        #expect(stages.map(\.stage) == ["image", "disk", "vmm", "kernel", "agent", "ready"])
+        #expect(stages.map(\.stage) == ["image", "disk", "network", "vmm", "kernel", "agent", "ready"])
         #expect(stages.allSatisfy { $0.milliseconds >= 0 })
         for stage in stages where ["vmm", "kernel", "agent"].contains(stage.stage) { #expect(stage.milliseconds > 0) }
         #expect(.milliseconds(stages.reduce(0) { $0 + $1.milliseconds }) <= whole)
@@ -119,7 +119,8 @@ struct RunTests {
     func options() async throws {
         let host = try await TestHost.current()
         let outcome = try await host.succeed(
-            "run", "--rm", "--env", "GREETING=hello you", "--cpus", "2", "--memory", "128M", "--name", "sized",
+            "run", "--rm", "--cold", "--env", "GREETING=hello you", "--cpus", "2", "--memory", "128M", "--name",
+            "sized",
             "busybox", "--", "sh", "-c",
             "echo $GREETING; nproc; hostname; grep -o norandmaps /proc/cmdline; awk '/MemTotal/ { print $2 }' /proc/meminfo"
         )

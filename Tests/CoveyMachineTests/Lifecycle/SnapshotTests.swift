@@ -2,7 +2,7 @@ import CoveyModel
 import CoveySystem
 import Testing
 
-@Suite("Snapshots of real machines", .tags(.machine), .serialized, .host)
+@Suite("Snapshots of real machines", .tags(.machine), .serialized, .sharedHost)
 struct SnapshotTests {
     /// Counts in memory and on disk, a line each tenth of a second.
     private static let count =
@@ -73,14 +73,14 @@ struct SnapshotTests {
     @Test("a machine with many snapshots stands on few layers, and it and they hold what they held")
     func layers() async throws {
         let host = try await TestHost.current()
-        try await host.succeed("run", "-d", "--name", "deep", "--memory", "128M", "busybox", "--", "sleep", "100000")
+        try await host.succeed("run", "-d", "--name", "deep", "busybox", "--", "sleep", "100000")
         try await host.ready("deep")
         let sum = "cat /root/part* | sha256sum"
         var sums: [String] = []
         for number in 1...10 {
             // Each is new, and one that was there is written over in part.
             let write =
-                "dd if=/dev/urandom of=/root/part\(number) bs=64k count=20 2>/dev/null; "
+                "dd if=/dev/urandom of=/root/part\(number) bs=64k count=\(Soak.count(3, soak: 20)) 2>/dev/null; "
                 + "dd if=/dev/urandom of=/root/part1 bs=4k seek=\(number * 3) count=2 conv=notrunc 2>/dev/null; sync; "
             sums.append(try await host.succeed("exec", "deep", "--", "sh", "-c", write + sum).text)
             try await host.succeed("snapshot", "create", "deep", "deep-\(number)")

@@ -2,7 +2,7 @@ import CoveyModel
 import CoveySystem
 import Testing
 
-@Suite("Stacks are as their file declares them", .tags(.machine), .serialized, .host)
+@Suite("Stacks are as their file declares them", .tags(.machine), .serialized, .sharedHost)
 struct StackTests {
     private static let shop = """
         stack: shop

@@ -2,7 +2,7 @@ import CoveyModel
 import CoveySystem
 import Testing
 
-@Suite("Suspended machines", .tags(.machine), .serialized, .host)
+@Suite("Suspended machines", .tags(.machine), .serialized, .host(templates: false))
 struct SuspendTests {
     @Test(
         "a suspended machine is on disk only, and goes on where it was under a later daemon, with the time right at once"
@@ -45,7 +45,9 @@ struct SuspendTests {
         try await host.succeed("vm", "rm", "-f", "bed")
     }
 
-    @Test("what was kept and is damaged is refused with the way out, and a machine with a shared folder goes on")
+    @Test(
+        "what was kept and is damaged is refused with the way out, and a machine with a shared folder goes on",
+        .sharedHost)
     func refused() async throws {
         let host = try await TestHost.current()
         try await host.succeed("vm", "create", "--name", "hurt", "busybox")

@@ -3,7 +3,7 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("Machines go on without daemon and guard", .tags(.machine), .serialized, .host)
+@Suite("Machines go on without daemon and guard", .tags(.machine), .serialized, .host(templates: false))
 struct DaemonDeathTests {
     @Test("an exec and its machine go on while the daemon is killed, and no line of its output is lost or doubled")
     func execGoesOn() async throws {

@@ -3,14 +3,18 @@ import CoveySystem
 import Testing
 
 /// The daemon kills itself at one step, and the next one finds the rest.
-@Suite("The daemon dies at a step", .tags(.machine), .serialized, .host)
+///
+/// The gate runs a few steps on real VMs; `KillAtEveryStepTests` of the node runs all of them in process.
+@Suite("The daemon dies at a step", .tags(.machine), .serialized, .host(templates: false))
 struct FaultPointTests {
     @Test(
         "of a start: the machine runs once afterwards",
-        arguments: [
-            "start.image", "start.disk", "start.intent", "start.volumes", "start.folders", "start.launched",
-            "start.handle", "start.recorded", "start.resumed",
-        ])
+        arguments: Soak.cases(
+            ["start.launched", "start.resumed"],
+            more: [
+                "start.image", "start.disk", "start.intent", "start.volumes", "start.folders", "start.handle",
+                "start.recorded",
+            ]))
     func start(_ point: String) async throws {
         let host = try await TestHost.current()
         let name = machineName(point)
@@ -30,7 +34,8 @@ struct FaultPointTests {
 
     @Test(
         "of a stop: the machine is stopped afterwards, and starts again",
-        arguments: ["stop.recorded", "end.recorded", "end.cleaned", "clean.destroyed", "clean.files"])
+        arguments: Soak.cases(
+            ["stop.recorded"], more: ["end.recorded", "end.cleaned", "clean.destroyed", "clean.files"]))
     func stop(_ point: String) async throws {
         let host = try await TestHost.current()
         let name = machineName(point)
@@ -70,10 +75,11 @@ struct FaultPointTests {
 
     @Test(
         "of a delete: the machine is gone afterwards",
-        arguments: [
-            "delete.recorded", "clean.destroyed", "clean.files", "delete.cleaned", "delete.disk", "delete.folder",
-            "delete.removed",
-        ])
+        arguments: Soak.cases(
+            ["clean.destroyed"],
+            more: [
+                "delete.recorded", "clean.files", "delete.cleaned", "delete.disk", "delete.folder", "delete.removed",
+            ]))
     func delete(_ point: String) async throws {
         let host = try await TestHost.current()
         let name = machineName(point)

@@ -19,7 +19,9 @@ struct KillTests {
     @Test("every machine is running or gone as wanted, none runs twice, and those that ran were never interrupted")
     func random() async throws {
         try await TestNetwork.with { network in
-            try await TestHost.with(configuration: "network:\n  taps: 0\n", in: network, kernel: true) { host in
+            try await TestHost.with(
+                configuration: "network:\n  taps: 0\n", in: network, kernel: true, templates: Soak.isOn
+            ) { host in
                 try await killAtRandom(host, network)
             }
         }
@@ -29,7 +31,7 @@ struct KillTests {
         let seed = TestSeed.value
         var generator = SeededGenerator(seed: seed)
         let residents = try await makeResidents(host)
-        let count = Soak.count(8, soak: 20)
+        let count = Soak.count(4, soak: 20)
         var wanted: [String] = []
         for number in 0..<count {
             let name = "chaos-\(number)"
@@ -72,7 +74,7 @@ struct KillTests {
 
     private func makeResidents(_ host: TestHost) async throws -> [Resident] {
         var residents: [Resident] = []
-        for name in ["resident-1", "resident-2"] {
+        for name in ["resident-1", "resident-2"].prefix(Soak.count(1, soak: 2)) {
             try await host.succeed("vm", "create", "--name", name, "busybox")
             let machine = try await host.inspect(name)
             residents.append(

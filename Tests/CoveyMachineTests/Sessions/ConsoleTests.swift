@@ -4,10 +4,10 @@ import Glibc
 import Testing
 
 @Suite(
-    "A guest that says too much", .tags(.machine), .serialized, .host("console:\n  limit: 256K\n"))
+    "A guest that says too much", .tags(.machine), .serialized, .host("console:\n  limit: 256K\n", templates: false))
 struct ConsoleTests {
     private static let limit: Int64 = 256 << 10
-    private static let time = Duration.seconds(Soak.count(10, soak: 60))
+    private static let time = Duration.seconds(Soak.count(6, soak: 60))
 
     @Test("yes on the console fills no disk, with a daemon or without, and the machine answers all the time")
     func console() async throws {

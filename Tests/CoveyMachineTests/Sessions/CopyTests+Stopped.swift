@@ -3,7 +3,9 @@ import Glibc
 import Testing
 
 extension CopyTests {
-    @Test("a finished job's files are copied in and out, also after a daemon kill, and the job does not run again")
+    @Test(
+        "a finished job's files are copied in and out, also after a daemon kill, and the job does not run again",
+        .host(templates: false))
     func stopped() async throws {
         let host = try await TestHost.current()
         try await host.succeed("volume", "create", "results", "--size", "32M")

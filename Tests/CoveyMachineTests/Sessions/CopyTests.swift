@@ -3,12 +3,14 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("Files into machines, out of them and between them", .tags(.machine), .serialized, .host)
+@Suite("Files into machines, out of them and between them", .tags(.machine), .serialized, .sharedHost)
 struct CopyTests {
     /// The machine that the tests share.
     private func box(_ host: TestHost) async throws -> String {
         if try await host.isGone("box") {
-            try await host.succeed("vm", "create", "--name", "box", "--memory", "512M", "--disk", "1G", "busybox")
+            try await host.succeed(
+                "vm", "create", "--name", "box", "--memory", "\(Soak.count(256, soak: 512))M", "--disk", "1G", "busybox"
+            )
         }
         return "box"
     }
@@ -30,7 +32,7 @@ struct CopyTests {
     @Test("random bytes go in and come out again with the same sum, and into a second machine")
     func large() async throws {
         let host = try await TestHost.current()
-        let size = Soak.count(8, soak: 100)
+        let size = Soak.count(4, soak: 100)
         let (source, back) = ("\(host.folder)/random", "\(host.folder)/back")
         try await random(source, size)
         let box = try await box(host)
@@ -91,7 +93,7 @@ struct CopyTests {
     func many() async throws {
         let host = try await TestHost.current()
         let box = try await box(host)
-        let count = Soak.count(500, soak: 10_000)
+        let count = Soak.count(200, soak: 10_000)
         let folder = "\(host.folder)/many"
         let script = "mkdir -p $0 && cd $0 && for i in $(seq \(count)); do echo $i > file-$i; done"
         _ = try await runProgram("bash", ["-c", script, folder])
@@ -123,7 +125,9 @@ struct CopyTests {
         #expect(try await sh(host, box, "stat -c %U /open/too-large") == "nobody\n")
     }
 
-    @Test("a client or a daemon that is killed in the middle leaves nothing half-made, and the next copy works")
+    @Test(
+        "a client or a daemon that is killed in the middle leaves nothing half-made, and the next copy works",
+        .host(templates: false))
     func killed() async throws {
         let host = try await TestHost.current()
         let box = try await box(host)

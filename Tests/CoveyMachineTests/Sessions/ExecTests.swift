@@ -3,14 +3,13 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("Programs in a machine that runs", .tags(.machine), .host)
+@Suite("Programs in a machine that runs", .tags(.machine), .sharedHost)
 struct ExecTests {
     @Test("10 MB of standard input come back from a program byte for byte")
     func largeInput() async throws {
         let host = try await TestHost.current()
         try await host.succeed("vm", "create", "--name", "pipe", "busybox")
-        var generator = SystemRandomNumberGenerator()
-        let sent = (0..<(10_000_000 / 8)).flatMap { _ in withUnsafeBytes(of: generator.next()) { Array($0) } }
+        let sent = try await runScript("head -c 10000000 /dev/urandom").bytes
         let outcome = try await host.run("exec", "-i", "pipe", "--", "cat", input: sent)
         #expect(outcome.code == 0, "\(outcome.error)")
         let isSame = outcome.bytes == sent

@@ -3,7 +3,9 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("Ports of a machine without a network are reached through the guest", .tags(.machine), .host)
+@Suite(
+    "Ports of a machine without a network are reached through the guest", .tags(.machine),
+    .host(networking: false, templates: false))
 struct ForwardTests {
     /// Runs `body` with a forward of any port of this host, and ends it. Returns its exit code.
     private func forwarding(

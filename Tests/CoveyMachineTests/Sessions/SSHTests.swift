@@ -5,7 +5,7 @@ import Glibc
 import Testing
 
 /// OpenSSH's own client against machines without a network: whatever it does goes through the guest channel.
-@Suite("ssh", .tags(.machine), .serialized, .host)
+@Suite("ssh", .tags(.machine), .serialized, .host(networking: false))
 struct SSHTests {
     @Test("ssh, scp, sftp, a terminal, forwards and exit codes work in busybox, which has no ssh server")
     func busybox() async throws {
@@ -30,7 +30,7 @@ struct SSHTests {
         let part = (0..<(1 << 20)).map { UInt8(truncatingIfNeeded: $0 &* 31 >> 3) }
         #expect(try await user.ssh("box.vm", "cat", input: part).bytes == part)
         var sent: [UInt8] = []
-        for number in UInt8(0)..<10 { sent += part + [number] }
+        for number in 0..<UInt8(Soak.count(1, soak: 10)) { sent += part + [number] }
         let (from, to) = ("\(user.folder)/sent", "\(user.folder)/back")
         try writeFileAtomically(from, sent)
         #expect(try await user.program("scp", ["-q", from, "box.vm:/root/file"], limit: .seconds(180)).code == 0)
@@ -145,8 +145,9 @@ struct SSHTests {
     func many() async throws {
         let user = try await SSHUser.ofSuite()
         let host = user.host
-        try await host.succeed("vm", "create", "--name", "many", "--memory", "512M", "busybox")
-        let count = Soak.count(6, soak: 20)
+        try await host.succeed(
+            "vm", "create", "--name", "many", "--memory", "\(Soak.count(256, soak: 512))M", "busybox")
+        let count = Soak.count(3, soak: 20)
         let answers = try await withThrowingTaskGroup(of: String.self) { group in
             for number in 0..<count {
                 group.addTask { try await user.ssh("many.vm", "echo \(number)", limit: .seconds(180)).text }
@@ -182,7 +183,7 @@ struct SSHTests {
 }
 
 /// What needs an image built from packages: too long for the gate, and run by a soak.
-@Suite("ssh in Debian", .tags(.machine), .serialized, .host)
+@Suite("ssh in Debian", .tags(.machine), .serialized, .host(networking: false))
 struct LongSSHTests {
     @Test("in Debian with systemd: rsync, git clone, a user of the image, and the ssh of an image of its own")
     func debian() async throws {

@@ -3,9 +3,10 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("A terminal, driven in tmux", .tags(.machine), .serialized, .host)
+@Suite("A terminal, driven in tmux", .tags(.machine), .serialized, .sharedHost)
 struct TerminalTests {
-    @Test("a client that is stopped goes on, and a session goes on over a daemon that is killed")
+    @Test(
+        "a client that is stopped goes on, and a session goes on over a daemon that is killed", .host(templates: false))
     func interrupted() async throws {
         try await session("hold") { host, screen in
             try await screen.line("covey \(shell) hold -- sh")

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Glibc
 import Testing
 
-@Suite("Git checkouts and their machines", .tags(.machine), .serialized, .host)
+@Suite("Git checkouts and their machines", .tags(.machine), .serialized, .sharedHost)
 struct WorkspaceTests {
     @Test(
         "with git in the image: committed and uncommitted work goes in, and comes back as a branch, a patch and a push")

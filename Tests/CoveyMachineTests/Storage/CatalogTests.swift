@@ -46,7 +46,7 @@ struct CatalogTests {
     func local() async throws {
         try await withCatalog { folder, key in
             let configuration = "catalog:\n  sources: acme=\(folder)/catalog#\(key) open=\(folder)/catalog\n"
-            try await TestHost.with(configuration: configuration) { host in
+            try await TestHost.with(configuration: configuration, templates: false) { host in
                 let listed = try await host.succeed("image", "catalog", "acme", "-q")
                 #expect(listed.lines.sorted() == ["acme/base", "acme/both"], "\(listed)")
                 try await host.succeed("kernel", "pull", "acme/cloud", limit: .seconds(180))
@@ -112,12 +112,14 @@ struct CatalogTests {
                 try await eventually("the server listens") { fileExists("\(folder)/port") }
                 let url = "https://localhost:\(try readText("\(folder)/port"))"
                 let source = "  sources: acme=\(url)#\(key)\n"
-                try await TestHost.with(configuration: "catalog:\n  ca: \(folder)/tls.crt\n\(source)") { host in
+                try await TestHost.with(
+                    configuration: "catalog:\n  ca: \(folder)/tls.crt\n\(source)", networking: false
+                ) { host in
                     #expect(try await host.succeed("kernel", "catalog", "-q").lines == ["acme/cloud"])
                     try await host.succeed("image", "pull", "acme/base")
                     #expect(try await host.succeed("image", "ls", "-q").lines == ["acme/base"])
                 }
-                try await TestHost.with(configuration: "catalog:\n\(source)") { host in
+                try await TestHost.with(configuration: "catalog:\n\(source)", networking: false) { host in
                     let refused = try await host.run("image", "catalog")
                     #expect(refused.code == 5 && refused.isClearError, "\(refused)")
                 }

@@ -7,7 +7,7 @@ import Testing
 struct DiskStrategyTests {
     @Test(
         "a machine runs on a copy where the configuration says so, and keeps its disk",
-        .host("disk:\n  strategy: copy\n"))
+        .host("disk:\n  strategy: copy\n", templates: false))
     func copied() async throws {
         let host = try await TestHost.current()
         #expect(try await host.succeed("doctor").text.contains("disk strategy copy: available, selected"))
@@ -23,7 +23,7 @@ struct DiskStrategyTests {
 
     @Test("on XFS machines share the image's blocks")
     func shared() async throws {
-        try await TestHost.with(start: false) { host in
+        try await TestHost.with(start: false, templates: false) { host in
             let disk = "\(host.folder)/xfs"
             let script = """
                 set -e
@@ -47,7 +47,9 @@ struct DiskStrategyTests {
         #expect((150...200).contains(size), "\(outcome)")
     }
 
-    @Test("in a machine whose kernel has device-mapper, its snapshots keep the claims of all root disks", .host)
+    @Test(
+        "in a machine whose kernel has device-mapper, its snapshots keep the claims of all root disks",
+        .host(templates: false))
     func mapped() async throws {
         let host = try await TestHost.current()
         try await host.succeed(

@@ -23,7 +23,7 @@ private struct VerbView: Decodable {
     }
 }
 
-@Suite("Every verb answers in every format", .tags(.machine), .serialized, .host)
+@Suite("Every verb answers in every format", .tags(.machine), .serialized, .host(templates: false))
 struct FormatTests {
     private static let formats = ["table", "json", "yaml", "name"]
 

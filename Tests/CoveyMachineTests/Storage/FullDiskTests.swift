@@ -7,7 +7,7 @@ import Testing
 struct FullDiskTests {
     @Test("new machines are refused clearly, running ones go on, and all is well when there is space again")
     func fullDisk() async throws {
-        try await TestHost.with(start: false) { host in
+        try await TestHost.with(start: false, templates: false) { host in
             let mounted = try await runProgram("mount", ["-t", "tmpfs", "-o", "size=420m", "covey-test", host.root])
             guard mounted.code == 0 else { throw CoveyError(.failure, "no tmpfs: \(mounted)") }
             try await host.start()

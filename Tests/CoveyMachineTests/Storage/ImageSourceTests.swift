@@ -3,7 +3,7 @@ import CoveySystem
 import Glibc
 import Testing
 
-@Suite("Images of files, folders and machines", .tags(.machine), .serialized, .host)
+@Suite("Images of files, folders and machines", .tags(.machine), .serialized, .sharedHost)
 struct ImageSourceTests {
     private static let modules = ["overlay", "nf_tables", "tun", "wireguard", "dm-snapshot"]
 
@@ -131,7 +131,9 @@ struct ImageSourceTests {
         #expect(try !listFolder("\(host.root)/images").contains { $0.hasPrefix(".new-") })
     }
 
-    @Test("a daemon that is killed while an image is sent or made leaves nothing half-made, and what was sent is made")
+    @Test(
+        "a daemon that is killed while an image is sent or made leaves nothing half-made, and what was sent is made",
+        .host(templates: false))
     func killed() async throws {
         let host = try await TestHost.current()
         let (tree, file) = try await makeRoot(host, "kill")
@@ -161,7 +163,9 @@ struct ImageSourceTests {
         #expect(try !listFolder("\(host.root)/images").contains { $0.hasPrefix(".new-") || $0.hasPrefix(".gone-") })
     }
 
-    @Test("a kernel's own folder of modules is taken with a boot image, and inspect says what it has")
+    @Test(
+        "a kernel's own folder of modules is taken with a boot image, and inspect says what it has",
+        .host(templates: false))
     func kernelWithModules() async throws {
         let host = try await TestHost.current()
         let folder = "\(host.folder)/package"

@@ -4,7 +4,7 @@ import Testing
 
 /// Databases and certificates in machines that are snapshotted, suspended and forked: an image of packages and many
 /// rounds, run by a soak.
-@Suite("Data of machines that go on", .tags(.machine), .serialized, .host)
+@Suite("Data of machines that go on", .tags(.machine), .serialized, .host(networking: false))
 struct LongDataTests {
     private static let rounds = 20
 

@@ -23,7 +23,7 @@ extension TestHost {
     }
 }
 
-@Suite("Volumes that come and go", .tags(.machine), .serialized, .host)
+@Suite("Volumes that come and go", .tags(.machine), .serialized, .host(templates: false))
 struct PlugTests {
     @Test(
         "a volume comes to a machine that runs, stays while it is used, goes after that, and the next machine reads it")

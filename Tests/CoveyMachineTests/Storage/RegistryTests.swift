@@ -6,10 +6,11 @@ import Testing
 @Suite("Images of a registry", .tags(.machine))
 struct RegistryTests {
     @Test(
-        "a pulled image boots, and its entrypoint, command, environment, user and folder are those of the image", .host)
+        "a pulled image boots, and its entrypoint, command, environment, user and folder are those of the image",
+        .sharedHost)
     func entrypoint() async throws {
         let host = try await TestHost.current()
-        let registry = try await TestRegistry()
+        let registry = try await TestRegistry(beside: host)
         try await registry.push()
         let name = "\(registry.host)/test/box:1"
         let refused = try await host.run("image", "pull", name)
@@ -37,10 +38,12 @@ struct RegistryTests {
         #expect(try listFolder("\(host.root)/images/blobs/sha256").isEmpty)
     }
 
-    @Test("a pull goes on after each kill of the daemon, and ends in the image with no leftovers", .host)
+    @Test(
+        "a pull goes on after each kill of the daemon, and ends in the image with no leftovers", .host(templates: false)
+    )
     func killed() async throws {
         let host = try await TestHost.current()
-        let registry = try await TestRegistry()
+        let registry = try await TestRegistry(beside: host)
         try await registry.push(megabytes: 60)
         let name = "\(registry.host)/test/box:1"
         try await host.succeed("image", "pull", "--plain-http", "--detach", name)
@@ -63,10 +66,11 @@ struct RegistryTests {
         #expect(outcome.code == 5, "\(outcome)")
     }
 
-    @Test("an image of 100,000 files has all of them in its machine", .host)
+    @Test("an image of many files has all of them in its machine", .sharedHost)
     func manyFiles() async throws {
+        let files = Soak.count(10_000, soak: 100_000)
         let host = try await TestHost.current()
-        let registry = try await TestRegistry()
+        let registry = try await TestRegistry(beside: host)
         try await registry.push(
             "many",
             """
@@ -74,7 +78,7 @@ struct RegistryTests {
             cp /bin/busybox b/rootfs/bin/; ln -s busybox b/rootfs/bin/sh
             python3 - <<'END'
             import os
-            for number in range(100000):
+            for number in range(\(files)):
                 folder = f"b/rootfs/many/{number // 500}"
                 if number % 500 == 0:
                     os.mkdir(folder)
@@ -84,16 +88,16 @@ struct RegistryTests {
             """, "--config.cmd /bin/sh", limit: .seconds(300))
         let name = "\(registry.host)/test/many:1"
         try await host.succeed("image", "pull", "--plain-http", name, limit: .seconds(300))
-        let count = "busybox find /many -type f | busybox wc -l; busybox cat /many/199/99999"
+        let count = "busybox find /many -type f | busybox wc -l; busybox cat /many/\((files - 1) / 500)/\(files - 1)"
         let counted = try await host.run("run", "--rm", name, "--", "/bin/sh", "-c", count, limit: .seconds(180))
-        #expect(counted.lines == ["100000", "99999"], "\(counted)")
+        #expect(counted.lines == [String(files), String(files - 1)], "\(counted)")
         try await eventually("the image can be removed") { try await host.run("image", "rm", name).code == 0 }
     }
 
-    @Test("a program that is linked against musl runs, in an image that has nothing else", .host)
+    @Test("a program that is linked against musl runs, in an image that has nothing else", .sharedHost)
     func musl() async throws {
         let host = try await TestHost.current()
-        let registry = try await TestRegistry()
+        let registry = try await TestRegistry(beside: host)
         try await registry.push(
             "musl",
             """
@@ -123,13 +127,15 @@ struct RegistryTests {
     }
 
     @Test(
-        "a further name boots when the first is gone; prune takes no image that a machine has, and df counts all", .host
-    )
+        "a further name boots when the first is gone; prune takes no image that a machine has, and df counts all")
     func keeping() async throws {
         let registry = try await TestRegistry()
         try await registry.push(megabytes: 5)
         let name = "\(registry.host)/test/box:1"
-        try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n", kernel: true) { host in
+        try await TestHost.with(
+            configuration: "registry:\n  plain-http: \(registry.host)\n", kernel: true, networking: false,
+            templates: false
+        ) { host in
             try await host.succeed("image", "pull", name)
             try await host.succeed("image", "tag", name, "mine")
             let blobs = "\(host.root)/images/blobs/sha256"
@@ -174,7 +180,9 @@ struct RegistryTests {
     func fetches() async throws {
         let registry = try await TestRegistry()
         try await registry.push()
-        try await TestHost.with(configuration: "registry:\n  plain-http: \(registry.host)\n") { host in
+        try await TestHost.with(
+            configuration: "registry:\n  plain-http: \(registry.host)\n", kernel: true, networking: false
+        ) { host in
             let missing = try await host.run("vm", "create", "\(registry.host)/test/none:1")
             #expect(missing.code == 3 && missing.error.contains("has no image"), "\(missing)")
             _ = try await host.run("vm", "create", "--no-start", "\(registry.host)/test/box:1")

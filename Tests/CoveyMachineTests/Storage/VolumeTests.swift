@@ -51,7 +51,7 @@ extension TestHost {
     }
 }
 
-@Suite("Volumes in machines", .tags(.machine), .serialized, .host)
+@Suite("Volumes in machines", .tags(.machine), .serialized, .host(templates: false))
 struct VolumeTests {
     @Test(
         "what was written is there for the next machine, whoever was killed in between, and who may read cannot write")

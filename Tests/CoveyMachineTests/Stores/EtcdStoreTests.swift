@@ -6,7 +6,7 @@ import Testing
 struct EtcdStoreTests {
     @Test("machines come, go on over a daemon's death and an etcd's, and go; the doctor says what is wrong meanwhile")
     func life() async throws {
-        let host = try await TestHost(store: .given)
+        let host = try await TestHost(store: .given, templates: false)
         let etcd = try TestEtcd(host.folder)
         let client = etcd.client
         try host.configure("store: \(etcd.address())\n")

@@ -6,12 +6,12 @@ import Testing
 struct MoveTests {
     /// Runs a test with a host whose state is in its file, and an etcd beside it.
     private func withHost(_ body: (TestHost, TestEtcd) async throws -> Void) async throws {
-        let host = try await TestHost(store: .given)
+        let host = try await TestHost(store: .given, templates: false)
         let etcd = try TestEtcd(host.folder)
         var failure: (any Error)?
         do {
             try etcd.start()
-            try await host.start()
+            try await host.startWithKernel()
             try await body(host, etcd)
         } catch { failure = error }
         let left = await host.end()
@@ -37,7 +37,6 @@ struct MoveTests {
     @Test("a machine runs on while its host's state goes from SQLite to etcd and back, killed at each phase")
     func thereAndBack() async throws {
         try await withHost { host, etcd in
-            try await host.importKernel()
             try await host.succeed("vm", "create", "--name", "one", "--label", "a=b", "busybox", limit: .seconds(180))
             let before = try await host.ready("one")
             let boot = try await host.bootID("one")
@@ -95,7 +94,6 @@ struct MoveTests {
         "a backup taken while machines come and go is restored into a new root and into an etcd, and refused elsewhere")
     func backup() async throws {
         try await withHost { host, etcd in
-            try await host.importKernel()
             try await host.succeed("vm", "create", "--name", "one", "--no-start", "busybox", limit: .seconds(120))
             let file = "\(host.folder)/backup"
             try await host.succeed("system", "backup", file)

@@ -14,7 +14,8 @@ struct TwoDaemonsTests {
 
     /// A host whose daemon has a node name.
     private static func host(_ name: String, _ etcd: TestEtcd) async throws -> TestHost {
-        try await TestHost(configuration: "store: \(etcd.address())\nnode:\n  name: \(name)\n", store: .given)
+        try await TestHost(
+            configuration: "store: \(etcd.address())\nnode:\n  name: \(name)\n", store: .given, templates: false)
     }
 
     private func with(_ body: (Pair) async throws -> Void) async throws {

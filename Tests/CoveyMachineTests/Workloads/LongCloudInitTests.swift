@@ -31,7 +31,7 @@ struct LongCloudInitTests {
 
     /// The network of the machine knows no mirror of Debian: the image is built where there is one.
     private func body(_ image: String) async throws {
-        try await TestHost.with { host in
+        try await TestHost.with(networking: false) { host in
             try await host.succeed(
                 "image", "build", "debian", "--name", "cloudy", "--package", "cloud-init", "--package", "iproute2",
                 limit: .seconds(600))

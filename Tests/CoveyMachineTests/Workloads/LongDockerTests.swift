@@ -2,7 +2,8 @@ import Testing
 
 @Suite("Docker inside a VM", .tags(.machine))
 struct LongDockerTests {
-    @Test("dockerd runs a container, and every difference between it and a VM is in the manual", .host)
+    @Test(
+        "dockerd runs a container, and every difference between it and a VM is in the manual", .host(networking: false))
     func dockerd() async throws {
         let host = try await TestHost.current()
         let (root, long) = ("\(host.folder)/docker", Duration.seconds(900))

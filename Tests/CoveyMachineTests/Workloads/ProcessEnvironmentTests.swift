@@ -1,6 +1,6 @@
 import Testing
 
-@Suite("The environment of a VM's processes", .tags(.machine), .serialized, .host)
+@Suite("The environment of a VM's processes", .tags(.machine), .serialized, .sharedHost)
 struct ProcessEnvironmentTests {
     /// The suite's host, with an image `app` that runs as user 1000 in a directory that it lacks.
     private func prepared() async throws -> TestHost {
@@ -127,7 +127,7 @@ struct ProcessEnvironmentTests {
         let ran = try await host.run("run", "--name", "greedy", "-m", "128M", "busybox", "tail", "/dev/zero")
         #expect(ran.code == 137 && ran.error.contains(message), "\(ran)")
         #expect(try await host.succeed("vm", "explain", "greedy").text.contains(message))
-        #expect(try await host.succeed("events").text.contains(message))
+        #expect(try await host.succeed("events", "--vm", "greedy").text.contains(message))
         try await host.succeed("vm", "create", "--name", "idle", "-m", "128M", "busybox")
         let child = try await host.run("exec", "idle", "sh", "-c", "/usr/bin/tail /dev/zero; exit 3")
         #expect(child.code == 3 && child.error.contains(message), "\(child)")

@@ -11,9 +11,11 @@ extension Outcome {
     }
 }
 
-@Suite("Tasks on one host", .tags(.machine), .serialized, .host("log:\n  format: json\n  level: debug\n"))
+@Suite(
+    "Tasks on one host", .tags(.machine), .serialized, .host("log:\n  format: json\n  level: debug\n", templates: false)
+)
 struct TaskTests {
-    @Test("a task gets its input, is retried, and leaves its exit code, logs and files but no VM")
+    @Test("a task gets its input, is retried, and leaves its exit code, logs and files but no VM", .sharedHost)
     func life() async throws {
         let host = try await TestHost.current()
         try writeFileAtomically("\(host.folder)/in", Array("input\n".utf8), mode: 0o644)
@@ -39,7 +41,7 @@ struct TaskTests {
         #expect(try await host.run("task", "inspect", "job").code == 3)
     }
 
-    @Test("endless output is truncated with a notice")
+    @Test("endless output is truncated with a notice", .sharedHost)
     func endless() async throws {
         let host = try await TestHost.current()
         try await host.succeed(
@@ -67,7 +69,7 @@ struct TaskTests {
         #expect(text.hasPrefix("up\nerror: ") && text.contains("did not finish within 12s"), "\(text)")
     }
 
-    @Test("an array runs from a pool after a task from a snapshot, and Ctrl-C cancels")
+    @Test("an array runs from a pool after a task from a snapshot, and Ctrl-C cancels", .sharedHost)
     func warm() async throws {
         let host = try await TestHost.current()
         try await host.succeed("vm", "create", "--name", "model", "--wait", "ready", "busybox")
