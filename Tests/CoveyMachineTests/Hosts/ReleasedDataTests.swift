@@ -7,13 +7,7 @@ import Testing
 /// Opens the samples that `scripts/record-release` took of each release.
 @Suite("Data written by released versions", .tags(.machine), .serialized)
 struct ReleasedDataTests {
-    private static let directory = "\(Programs.checkout)/Compatibility"
-
-    static func releases() throws -> [String] {
-        try readText("\(directory)/releases.txt").split(separator: "\n").map(String.init)
-    }
-
-    @Test("the store, VM handle, backup and snapshot file open whole", arguments: try releases())
+    @Test("the store, VM handle, backup and snapshot file open whole", arguments: try Released.commits())
     func opens(release: String) async throws {
         try await TestNetwork.with { network in
             try removeTree("/tmp/cvy-sample")
@@ -21,7 +15,7 @@ struct ReleasedDataTests {
                 configuration: "node:\n  name: sample\n", in: network, store: .given, folder: "/tmp/cvy-sample")
             do {
                 let unpack = #"cd "$1"; tar --no-overwrite-dir -xf "$2"; mv root/* "$3""#
-                try await runScript(unpack, host.folder, "\(Self.directory)/\(release)/data.tar.xz", host.root)
+                try await runScript(unpack, host.folder, "\(Released.directory)/\(release)/data.tar.xz", host.root)
                 try await check(host)
             } catch { Issue.record(error) }
             #expect(await host.end() == [])
@@ -31,7 +25,8 @@ struct ReleasedDataTests {
     private func check(_ host: TestHost) async throws {
         let handle = try readFile("\(host.folder)/handle.json")
         let decoded = try JSONDecoder().decode(MachineHandle.self, from: Data(handle))
-        #expect(try lost(json(handle), json(Array(JSONEncoder().encode(decoded))), at: "handle") == [])
+        let encoded = try Released.json(Array(JSONEncoder().encode(decoded)))
+        #expect(try Released.lost(Released.json(handle), encoded, at: "handle") == [])
 
         try await host.start()
         try await expectRecordedOutput(host)
@@ -59,26 +54,9 @@ struct ReleasedDataTests {
         for file in files {
             let words = file.split { "-.".contains($0) }.map(String.init)
             let now = try await host.succeed(words[0], "inspect", words[1], "-o", "json")
-            let changes = try lost(json(readFile("\(host.folder)/printed/\(file)")), json(now.bytes), at: file)
+            let recorded = try Released.json(readFile("\(host.folder)/printed/\(file)"))
+            let changes = Released.lost(recorded, try Released.json(now.bytes), at: file)
             #expect(changes == [])
-        }
-    }
-
-    private func json(_ bytes: [UInt8]) throws -> JSONValue {
-        try JSONDecoder().decode(JSONValue.self, from: Data(bytes))
-    }
-
-    private func lost(_ old: JSONValue, _ new: JSONValue?, at place: String) -> [String] {
-        switch (old, new) {
-        case (.object(let members), .object):
-            members.flatMap { lost($1, new?[$0], at: "\(place).\($0)") }
-        case (.array(let items), .array(let others)) where items.count == others.count:
-            zip(items, others).flatMap { lost($0, $1, at: "\(place)[]") }
-        // A restore renumbers revisions, and unpacking changes how many blocks a file takes.
-        case (.integer, .integer) where ["evision", "llocated"].contains(where: place.hasSuffix): []
-        // The node records the current boot of its host, which is not the one that the sample was taken in.
-        case (.string, .string) where place.hasSuffix(".status.bootID"): []
-        case _: old == new ? [] : ["\(place): \(old) became \(String(describing: new))"]
         }
     }
 }
