@@ -13,7 +13,7 @@ struct LongUpgradeTests {
         let lib = "/tmp/cvy-m-lib-\(getpid())"
         try await Programs.install(from: previous, into: lib)
         defer { try? removeTree(lib) }
-        let host = try await TestHost(programs: lib)
+        let host = try await TestHost(programs: lib, networking: true)
         do { try await body(host, lib) } catch {
             let log = (try? host.logTail()) ?? "no log"
             Issue.record("\(error)\n\(log)")
@@ -40,12 +40,17 @@ struct LongUpgradeTests {
         try await host.succeed("vm", "create", "--name", "asleep", "busybox")
         let asleep = try await host.bootID("asleep")
         try await host.succeed("vm", "suspend", "asleep")
+        let worker = try await startTask(host)
         let script = "i=0; while [ $i -lt 600 ]; do echo line $i; i=$((i+1)); usleep 50000; done; exit 6"
         let exec = try #require(try await host.succeed("exec", "-d", "old", "--", "sh", "-c", script).lines.first)
         let before = try await host.inspect("old")
         let boot = try await host.bootID("old")
+        let agent = try await agentVersion(host)
+        #expect(agent != CoveyVersion.current, "raise the version after a release")
 
         let beside = try await Programs.shared().folder
+        // The daemon prefers this file, and installed programs have none to replace it with.
+        try removeFile("\(lib)/covey-guest.stripped")
         try await Programs.install(from: beside, into: lib)
         // As a package does it: the guard becomes the new program with its machines, the daemon is replaced.
         let guards = try host.guards()
@@ -59,6 +64,8 @@ struct LongUpgradeTests {
         #expect(after.status.runGeneration == before.status.runGeneration)
         #expect(try host.guards() == guards)
         #expect(try await host.bootID("old") == boot)
+        #expect(try await agentVersion(host) == agent)
+        try await finishTask(host, in: worker)
         let logs = try await host.succeed("logs", "-f", "old/\(exec)")
         #expect(logs.lines == (0..<600).map { "line \($0)" }, "\(logs.lines.count) lines")
         #expect(try await host.succeed("vm", "ls", "-l", "tier=web", "-q").lines == ["old"])
@@ -66,6 +73,7 @@ struct LongUpgradeTests {
         try await host.succeed("vm", "restart", "old")
         _ = try await host.ready("old", generation: before.status.runGeneration + 1)
         #expect(try await host.bootID("old") != boot)
+        #expect(try await agentVersion(host) == CoveyVersion.current)
         #expect(try await host.succeed("exec", "old", "--", "cat", "/data/file").text == "kept\n")
         try await host.succeed("vm", "start", "still")
         try await host.succeed("vm", "rm", "-f", "still")
@@ -82,6 +90,31 @@ struct LongUpgradeTests {
         try await host.succeed("vm", "rm", "-f", "restored")
         try await host.succeed("snapshot", "rm", "saved")
         try await claimFromPool(host)
+        try await host.succeed("audit", "verify")
+    }
+
+    private func agentVersion(_ host: TestHost) async throws -> String? {
+        let printed = try await host.succeed("vm", "inspect", "old", "-o", "json")
+        return try Released.json(printed.bytes)["status"]?["agentVersion"]?.text
+    }
+
+    /// Starts a task that runs until `/finish` exists. Returns its VM.
+    private func startTask(_ host: TestHost) async throws -> String {
+        let script = "echo before; until [ -e /finish ]; do sleep 1; done; echo after"
+        try await host.succeed("task", "run", "-d", "--name", "job", "busybox", "sh", "-c", script)
+        try await eventually("the task's command runs", within: .seconds(90)) {
+            try await host.run("task", "logs", "job").lines == ["before"]
+        }
+        let printed = try await host.succeed("task", "inspect", "job", "-o", "json")
+        let machine = try Released.json(printed.bytes)["status"]?["attempts"]?.elements?.first?["machine"]?.text
+        return try #require(machine)
+    }
+
+    private func finishTask(_ host: TestHost, in machine: String) async throws {
+        // Detached, because the VM is deleted as soon as the task exits.
+        try await host.succeed("exec", "-d", machine, "--", "sh", "-c", "sleep 1; touch /finish")
+        try await host.succeed("task", "wait", "job")
+        #expect(try await host.succeed("task", "logs", "job").lines == ["before", "after"])
     }
 
     private func waitForPool(_ host: TestHost) async throws {
