@@ -81,6 +81,28 @@ import Testing
         }
     }
 
+    @Test("a restarted agent has adopted the running command before the attempt can request it again")
+    func adoption() async throws {
+        try await with { rig in
+            let (deaths, died) = AsyncStream<Void>.makeStream()
+            try rig.start(faults: dieOnce(at: "task.started") { died.finish() })
+            let id = try await submit(rig, "sleep")
+            try await deaths.end()
+            await rig.kill()
+            let machine = try #require(try await rig.repositories.tasks.get(id).status.openAttempt?.machine)
+            let (adopted, report) = AsyncStream<[String]>.makeStream()
+            try rig.start(
+                faults: FaultPoints { point in
+                    guard point == "guest.reconnected" else { return }
+                    report.yield(rig.current?.channels.channels(machine).map(\.id) ?? [])
+                })
+            let execs = await adopted.first { _ in true }
+            #expect(execs?.contains(TaskAssignment.exec) == true)
+            try await rig.repositories.tasks.cancel(id)
+            #expect(try await result(id, rig).status.attempts.map(\.result?.outcome) == [.cancelled])
+        }
+    }
+
     @Test("a VM that is stopped under its command costs an attempt but no retry, and a cancellation ends the next")
     func lost() async throws {
         try await with { rig in

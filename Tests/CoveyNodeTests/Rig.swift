@@ -108,8 +108,7 @@ final class Rig: Sendable {
             memoryLeft: { memoryLeft }, preflight: preflight)
         adapters.peers = peers
         let made = NodeAgent(adapters, extraHooks: hooks)
-        let task = Task { try await made.run() }
-        agent.withLock { $0 = (made, task) }
+        agent.withLock { $0 = (made, Task { try await made.run() }) }
         return made
     }
 

@@ -240,19 +240,18 @@ final class RunSupervisor {
         run.note(.awaits(workload.readiness))
         if hello.configured {
             try await setup.resume(session, run, machine)
+            // A guest that has just become a copy has dropped the execs of its source.
+            if !machine.status.needsIdentity || !unfinished.isEmpty {
+                try await adoptExecs(session, run, unfinished: unfinished)
+            }
             try await send(.reconnected(isReady: hello.ready), to: run)
+            try vm.faults.reach("guest.reconnected")
         } else {
             try await setup.configure(session, run, machine, workload)
         }
         if machine.status.needsIdentity { try await vm.store.updateStatus { $0.needsIdentity = false } }
         if case .program = workload.purpose { run.record(channels.channel(vm.id, mainExecID), session) }
         guard hello.configured else { return }
-        // A guest that has just become a copy has dropped the execs of its source.
-        let execs = machine.status.needsIdentity && unfinished.isEmpty ? [] : try await session.execs().map(\.id)
-        for exec in execs where exec != mainExecID && !exec.hasPrefix(GuestShell.idPrefix) {
-            run.record(channels.channel(vm.id, exec), session)
-        }
-        try await failExecs(unfinished.filter { !execs.contains($0) })
         try await vm.clearCondition("GuestReachable", current: machine)
         try await repeatShutdown(session, run)
     }
@@ -271,6 +270,15 @@ final class RunSupervisor {
     }
 
     // MARK: Execs
+
+    /// Must precede serving: a repeated request for an exec that has no channel yet would take it from its recorder.
+    private func adoptExecs(_ session: any GuestSession, _ run: ActiveRun, unfinished: [String]) async throws {
+        let execs = try await session.execs().map(\.id)
+        for exec in execs where exec != mainExecID && !exec.hasPrefix(GuestShell.idPrefix) {
+            run.record(channels.channel(vm.id, exec), session)
+        }
+        try await failExecs(unfinished.filter { !execs.contains($0) })
+    }
 
     private func failExecs(_ execs: [String]) async throws {
         for exec in execs {
