@@ -251,7 +251,8 @@ final class ArtifactController: Sendable {
 
     private func making(
         _ id: String, _ build: @Sendable (@escaping ProgressHandler) async throws -> Void,
-        _ fail: @Sendable (CoveyError) async throws -> Void, _ remove: @Sendable () async throws -> Void
+        _ fail: @escaping @Sendable (CoveyError) async throws -> Void,
+        _ remove: @escaping @Sendable () async throws -> Void
     ) async {
         let progress = progress
         do {
@@ -263,14 +264,19 @@ final class ArtifactController: Sendable {
             let cancelled = state.withLock { $0.operations[id]?.spec.cancelRequested } == true
             let problem = CoveyError.wrapping(error)
             node.logger.error("image build or kernel import failed", metadata: ["id": "\(id)", "error": "\(problem)"])
-            do {
-                // One that was never whole is taken away again; the operation keeps what went wrong.
-                try await fail(problem)
-                try await remove()
-            } catch {
-                node.logger.error("cannot remove an image or kernel", metadata: ["id": "\(id)", "error": "\(error)"])
+            let cleanUp: @Sendable () async -> Void = { [self] in
+                do {
+                    // One that was never whole is taken away again; the operation keeps what went wrong.
+                    try await fail(problem)
+                    try await remove()
+                } catch {
+                    node.logger.error(
+                        "cannot remove an image or kernel", metadata: ["id": "\(id)", "error": "\(error)"])
+                }
+                await settle(id, OperationKind.making, cancelled ? .cancelled : .failed, cancelled ? nil : problem)
             }
-            await settle(id, OperationKind.making, cancelled ? .cancelled : .failed, cancelled ? nil : problem)
+            // The store refuses a cancelled task, so the cleanup after a cancelled operation needs its own.
+            if cancelled { await Task { await cleanUp() }.value } else { await cleanUp() }
         }
         progress.clear(id)
     }

@@ -13,6 +13,13 @@ struct FirstRunTests {
             let before = try await host.succeed("kernel", "ls", "-q").lines
             #expect(before.isEmpty)
 
+            // A cancelled import must not block the next one.
+            try await host.succeed("kernel", "import", "-d", "debian")
+            let operation = try await host.succeed("operation", "ls", "-q").lines.joined()
+            try await eventually("the import runs") { try await host.succeed("kernel", "ls").text.contains("building") }
+            try await host.succeed("operation", "cancel", operation)
+            try await eventually("the kernel is gone") { try await host.succeed("kernel", "ls", "-q").lines.isEmpty }
+
             async let other = host.succeed("run", "--rm", "busybox", "uname", "-r", limit: .seconds(400))
             let first = try await host.succeed(
                 "run", "--rm", "--volume", "data:/data", "busybox", "uname", "-r", limit: .seconds(400))
