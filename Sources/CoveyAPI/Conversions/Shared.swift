@@ -24,10 +24,10 @@ extension Google_Protobuf_Duration {
         self.init(seconds: milliseconds / 1000, nanos: Int32(milliseconds % 1000) * 1_000_000)
     }
 
-    /// Whole milliseconds. Errors: ``ErrorCode/invalid`` where it is negative or longer than a year.
-    package func milliseconds(_ field: String) throws(CoveyError) -> Int64 {
-        guard (0...31_622_400).contains(seconds), (0..<1_000_000_000).contains(nanos) else {
-            throw CoveyError(.invalid, "\(field) is out of range", remedy: "use 0s to 366d")
+    /// Whole milliseconds. Errors: ``ErrorCode/invalid`` where it is negative or longer than `days`.
+    package func milliseconds(_ field: String, days: Int64 = 366) throws(CoveyError) -> Int64 {
+        guard (0...days * 86400).contains(seconds), (0..<1_000_000_000).contains(nanos) else {
+            throw CoveyError(.invalid, "\(field) is out of range", remedy: "use 0s to \(days)d")
         }
         return seconds * 1000 + Int64(nanos) / 1_000_000
     }

@@ -18,8 +18,9 @@ struct TokenService: Covey_V1_Tokens.SimpleServiceProtocol {
             request.role, tenant: request.tenant, allTenants: request.allTenants, needing: Permission(.token, .create))
         try Names.checkLabel(request.name, kind: "token")
         let (access, now, caller) = (context.repositories.access, context.repositories.now(), Caller.acting)
-        let ttl = request.hasTtl ? Duration.milliseconds(try request.ttl.milliseconds("ttl")) : Self.day * 90
-        guard (Duration.seconds(1)...Self.day * 3650).contains(ttl) else {
+        let ttl =
+            request.hasTtl ? Duration.milliseconds(try request.ttl.milliseconds("ttl", days: 3650)) : Self.day * 90
+        guard ttl >= .seconds(1) else {
             throw CoveyError(.invalid, "the token's lifetime is out of range", remedy: "use --ttl 1s to 3650d")
         }
         let certificate = request.hasCertificate ? try PeerCertificate(pem: request.certificate) : nil

@@ -171,6 +171,16 @@ struct CredentialTests {
         }
     }
 
+    @Test("a token lasts from a second to 3650 days")
+    func lifetime() async throws {
+        try await TestCluster.with { cluster in
+            #expect(await failure { try await cluster.token("viewer", ttl: .seconds(3650 * 86400)) } == nil)
+            for ttl in [Duration.milliseconds(500), .seconds(3651 * 86400)] {
+                #expect(await failure { try await cluster.token("viewer", ttl: ttl) }?.code == .invalid)
+            }
+        }
+    }
+
     @Test("nobody grants more than they hold, or for longer, or sees another tenant's tokens and roles")
     func delegation() async throws {
         try await TestCluster.with { cluster in
