@@ -65,12 +65,17 @@ let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestProtocol", "CoveyGuest"]
 let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
 
-func module(
-    _ name: String, _ dependencies: [Target.Dependency], exclude: [String] = [], resources: [Resource] = []
-) -> Target {
-    .target(
-        name: name, dependencies: dependencies, exclude: exclude, resources: resources,
-        swiftSettings: common + (guestModules.contains(name) ? optimised : []))
+// These wait for I/O, and specializing generic code for their types would be half of their compile time (ADR 64).
+// A loop over many bytes belongs in another module.
+let controlModules = [
+    "CoveyAPI", "CoveyCatalogs", "CoveyCLI", "CoveyClient", "CoveyCloudHypervisor", "CoveyConfiguration", "CoveyDaemon",
+    "CoveyDoctor", "CoveyEtcdStore", "CoveyNode", "CoveyOIDC", "CoveyPKI", "CoveyServer", "CoveyShares", "CoveyStacks",
+]
+let unspecialized: [SwiftSetting] = [.unsafeFlags(["-Xllvm", "-sil-disable-pass=generic-specializer"])]
+
+func module(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+    let optimisation = guestModules.contains(name) ? optimised : controlModules.contains(name) ? unspecialized : []
+    return .target(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: common + optimisation)
 }
 
 func tests(
@@ -88,6 +93,7 @@ let base: [Target] = [
         cSettings: [.define("_GNU_SOURCE"), .enableWarning("all"), .treatAllWarnings(as: .error)]
     ),
     .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive"), .linkedLibrary("z")]),
+    .target(name: "CDescriptors"),
     .target(name: "CResources", exclude: ["console"]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
     module("CoveyValues", []),
@@ -158,8 +164,8 @@ let behaviour: [Target] = [
 
 let surfaces: [Target] = [
     module(
-        "CoveyAPI", ["CoveyModel", grpcCore, grpcProtobuf, protobuf], exclude: ["Generated/documented.binpb"],
-        resources: [.embedInCode("Generated/covey.binpb")]),
+        "CoveyAPI", ["CoveyModel", "CDescriptors", grpcCore, grpcProtobuf, protobuf],
+        exclude: ["Generated/covey.binpb", "Generated/documented.binpb"]),
     module("CoveyConfiguration", ["CoveyModel", "CoveySystem", configuration, yams]),
     // What a stack's file says and what becomes of it; no I/O.
     module("CoveyStacks", ["CoveyModel", yams]),
@@ -177,7 +183,7 @@ let surfaces: [Target] = [
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
             "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", hummingbird, hummingbirdTLS, nioHTTP1, nioWebSocket,
-            "CoveyArchive", "CResources",
+            "CoveyArchive", "CDescriptors", "CResources",
         ]),
 ]
 
@@ -315,7 +321,8 @@ let beside: [Target] = [
     // Real machines, root and the three programs: what a user does, end to end.
     tests(
         "CoveyMachineTests",
-        ["CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"], exclude: ["Internet", "Images"]),
+        ["CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
+        exclude: ["Internet", "Images", "Manual/follow.py"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.
@@ -368,7 +375,7 @@ let package = Package(
             .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
             .package(url: "https://github.com/apple/swift-asn1", from: "1.3.0"),
             .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
-            .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
+            .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0", traits: []),
             .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
             .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
             .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
@@ -376,7 +383,7 @@ let package = Package(
             .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
             .package(url: "https://github.com/apple/swift-nio-extras", from: "1.35.2"),
             .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
-            .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0"),
+            .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
             .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
             .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.30.0"),
             .package(url: "https://github.com/groue/GRDB.swift", from: "7.10.0"),

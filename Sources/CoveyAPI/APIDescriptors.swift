@@ -1,3 +1,4 @@
+internal import CDescriptors
 internal import FoundationEssentials
 internal import SwiftProtobuf
 
@@ -32,7 +33,8 @@ package struct APIDescriptors: Sendable {
 
     /// Reads the embedded set. Errors: a set that cannot be decoded.
     package init() throws {
-        let set = try Google_Protobuf_FileDescriptorSet(serializedBytes: PackageResources.covey_binpb)
+        let bytes = [UInt8](UnsafeBufferPointer(start: covey_api, count: covey_api_size))
+        let set = try Google_Protobuf_FileDescriptorSet(serializedBytes: bytes)
         var services: [String] = []
         var methods: [Method] = []
         var files: [String: [UInt8]] = [:]

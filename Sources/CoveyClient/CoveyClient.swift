@@ -21,27 +21,27 @@ package struct CoveyClient: Sendable {
     package var timeout: Duration
 
     let outage = Outage()
-    let machines: Covey_V1_VirtualMachines.Client<Transport>
-    let consoles: Covey_V1_Consoles.Client<Transport>
-    let images: Covey_V1_Images.Client<Transport>
-    let kernels: Covey_V1_Kernels.Client<Transport>
-    let registries: Covey_V1_Registries.Client<Transport>
-    let volumes: Covey_V1_Volumes.Client<Transport>
-    let networks: Covey_V1_Networks.Client<Transport>
-    let snapshots: Covey_V1_Snapshots.Client<Transport>
-    let pools: Covey_V1_Pools.Client<Transport>
-    let tasks: Covey_V1_Tasks.Client<Transport>
-    let catalogs: Covey_V1_Catalogs.Client<Transport>
-    let operations: Covey_V1_Operations.Client<Transport>
-    let monitoring: Covey_V1_Monitoring.Client<Transport>
-    let nodes: Covey_V1_Nodes.Client<Transport>
-    let cluster: Covey_V1_Cluster.Client<Transport>
-    let system: Covey_V1_System.Client<Transport>
-    let shells: Covey_V1_Shells.Client<Transport>
-    let streams: Covey_V1_Streams.Client<Transport>
-    let events: Covey_V1_Events.Client<Transport>
-    let tenants: Covey_V1_Tenants.Client<Transport>
-    let audit: Covey_V1_Audit.Client<Transport>
+    var machines: Covey_V1_VirtualMachines.Client<Transport> { .init(wrapping: grpc) }
+    var consoles: Covey_V1_Consoles.Client<Transport> { .init(wrapping: grpc) }
+    var images: Covey_V1_Images.Client<Transport> { .init(wrapping: grpc) }
+    var kernels: Covey_V1_Kernels.Client<Transport> { .init(wrapping: grpc) }
+    var registries: Covey_V1_Registries.Client<Transport> { .init(wrapping: grpc) }
+    var volumes: Covey_V1_Volumes.Client<Transport> { .init(wrapping: grpc) }
+    var networks: Covey_V1_Networks.Client<Transport> { .init(wrapping: grpc) }
+    var snapshots: Covey_V1_Snapshots.Client<Transport> { .init(wrapping: grpc) }
+    var pools: Covey_V1_Pools.Client<Transport> { .init(wrapping: grpc) }
+    var tasks: Covey_V1_Tasks.Client<Transport> { .init(wrapping: grpc) }
+    var catalogs: Covey_V1_Catalogs.Client<Transport> { .init(wrapping: grpc) }
+    var operations: Covey_V1_Operations.Client<Transport> { .init(wrapping: grpc) }
+    var monitoring: Covey_V1_Monitoring.Client<Transport> { .init(wrapping: grpc) }
+    var nodes: Covey_V1_Nodes.Client<Transport> { .init(wrapping: grpc) }
+    var cluster: Covey_V1_Cluster.Client<Transport> { .init(wrapping: grpc) }
+    var system: Covey_V1_System.Client<Transport> { .init(wrapping: grpc) }
+    var shells: Covey_V1_Shells.Client<Transport> { .init(wrapping: grpc) }
+    var streams: Covey_V1_Streams.Client<Transport> { .init(wrapping: grpc) }
+    var events: Covey_V1_Events.Client<Transport> { .init(wrapping: grpc) }
+    var tenants: Covey_V1_Tenants.Client<Transport> { .init(wrapping: grpc) }
+    var audit: Covey_V1_Audit.Client<Transport> { .init(wrapping: grpc) }
     /// Tokens, roles and the caller's identity.
     package var access: AccessClient { AccessClient(client: self) }
     let grpc: GRPCClient<Transport>
@@ -110,27 +110,6 @@ package struct CoveyClient: Sendable {
         self.endpoint = endpoint
         (self.tenant, namedTenant) = (tenant ?? "\(Tenant.standard)", tenant ?? "")
         (self.timeout, grpc) = (timeout, client)
-        machines = .init(wrapping: client)
-        consoles = .init(wrapping: client)
-        images = .init(wrapping: client)
-        kernels = .init(wrapping: client)
-        registries = .init(wrapping: client)
-        volumes = .init(wrapping: client)
-        networks = .init(wrapping: client)
-        snapshots = .init(wrapping: client)
-        pools = .init(wrapping: client)
-        tasks = .init(wrapping: client)
-        catalogs = .init(wrapping: client)
-        operations = .init(wrapping: client)
-        monitoring = .init(wrapping: client)
-        nodes = .init(wrapping: client)
-        cluster = .init(wrapping: client)
-        system = .init(wrapping: client)
-        shells = .init(wrapping: client)
-        streams = .init(wrapping: client)
-        events = .init(wrapping: client)
-        tenants = .init(wrapping: client)
-        audit = .init(wrapping: client)
     }
 
     /// A new request id.

@@ -40,10 +40,9 @@ package final class APIServer: Sendable {
         controls: DaemonControls = DaemonControls(), verifyJWT: JWTVerifier? = nil,
         cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
     ) throws {
-        var context = ServiceContext(
+        let context = ServiceContext(
             repositories: repositories, gateway: gateway, settings: settings, ids: ids,
-            storeConditions: storeConditions, controls: controls)
-        (context.cluster, context.peers) = (cluster, peers)
+            storeConditions: storeConditions, controls: controls, cluster: cluster, peers: peers)
         self.context = context
         limiter = CallLimiter(settings.rateLimit, remote: settings.remote.limits, now: context.elapsed)
         authenticator = Authenticator(

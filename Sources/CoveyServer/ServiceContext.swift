@@ -4,7 +4,7 @@ internal import CoveySystem
 internal import Synchronization
 
 /// What all services stand on.
-package struct ServiceContext: Sendable {
+package final class ServiceContext: Sendable {
     /// What is wanted and what was seen.
     package let repositories: Repositories
     /// The hosts.
@@ -22,9 +22,9 @@ package struct ServiceContext: Sendable {
     /// The node as it was read last, for when the store does not answer.
     let lastNode = LastNode()
     /// This host's membership; nil for a server without a daemon.
-    var cluster: (any ClusterHost)?
+    let cluster: (any ClusterHost)?
     /// The other nodes; nil outside a cluster.
-    var peers: PeerPool?
+    let peers: PeerPool?
     /// The roles, tokens and grants.
     let access: AccessCache
     /// The time since the server was created.
@@ -38,7 +38,8 @@ package struct ServiceContext: Sendable {
     /// Puts the parts together.
     package init(
         repositories: Repositories, gateway: any NodeGateway, settings: ServerSettings, ids: IdentifierSource,
-        storeConditions: @escaping @Sendable () -> [Condition], controls: DaemonControls = DaemonControls()
+        storeConditions: @escaping @Sendable () -> [Condition], controls: DaemonControls, cluster: (any ClusterHost)?,
+        peers: PeerPool?
     ) {
         self.repositories = repositories
         self.gateway = gateway
@@ -46,6 +47,8 @@ package struct ServiceContext: Sendable {
         self.ids = ids
         self.storeConditions = storeConditions
         self.controls = controls
+        self.cluster = cluster
+        self.peers = peers
         live = LiveSettings(settings.defaults)
         let start = ContinuousClock.now
         elapsed = { .now - start }

@@ -13,8 +13,8 @@ package struct TraceSpan: Sendable {
     package init?(_ name: String, parent: String?, isServer: Bool = false, from start: Timestamp? = nil) {
         var context = InstrumentationContext.topLevel
         if let parent { context.trace = TraceContext(traceparent: parent) }
-        span = InstrumentationSystem.tracer.startAnySpan(
-            name, at: Self.instant(start), context: context, ofKind: isServer ? .server : .internal)
+        span = InstrumentationSystem.tracer.startSpan(
+            name, context: context, ofKind: isServer ? .server : .internal, at: Self.instant(start))
         guard span.context.trace != nil else { return nil }
     }
 

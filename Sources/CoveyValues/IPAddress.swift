@@ -85,7 +85,10 @@ package struct IPv6Address: Hashable, Comparable, Sendable, CustomStringConverti
 
     /// The canonical text of RFC 5952.
     package var description: String {
-        let groups = (0..<8).map { UInt16(truncatingIfNeeded: ($0 < 4 ? high : low) >> UInt64(48 - $0 % 4 * 16)) }
+        let groups = (0..<8).map { (index: Int) in
+            let shift: Int = 48 - index % 4 * 16
+            return UInt16(truncatingIfNeeded: (index < 4 ? high : low) >> shift)
+        }
         var best = 0..<0
         var start = 0
         while start < 8 {

@@ -10,7 +10,3 @@ typedef struct {
 
 // The web console's files. The last entry has no name.
 extern const covey_text_file *const covey_console_files;
-
-// The descriptor set of covey.v1 with its comments.
-extern const unsigned char *const covey_documented_api;
-extern const size_t covey_documented_api_size;

@@ -74,8 +74,7 @@ struct AuditFiles: Sendable {
             if fileExists(path(first)) { throw error }
             return []
         }
-        return bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).dropLast().map(
-            AuditLine.init)
+        return bytes.completeLines.map(AuditLine.init)
     }
 
     /// The newest matching entries, oldest first. The start of a call that has ended is left out.

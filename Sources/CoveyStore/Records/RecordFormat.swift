@@ -23,11 +23,13 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
     init(_ kind: String) { self.kind = kind }
 
     /// The bytes of a new record.
+    @_semantics("optimize.sil.specialize.generic.never")
     func encode(_ body: Body) throws -> [UInt8] {
         try RecordCoding.encode(Envelope(v: version, kind: kind, data: body))
     }
 
     /// The bytes of a changed record; fields of the stored one that this program does not know stay.
+    @_semantics("optimize.sil.specialize.generic.never")
     func encode(_ body: Body, over stored: [UInt8]) throws -> [UInt8] {
         let new = try encode(body)
         let known = try encode(decode(stored))
@@ -38,6 +40,7 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
     }
 
     /// Reads a record. Errors: ``ErrorCode/corrupt`` with the reason.
+    @_semantics("optimize.sil.specialize.generic.never")
     func decode(_ bytes: [UInt8]) throws -> Body {
         // The header is decoded by itself only to explain a failure.
         if let envelope = try? RecordCoding.decode(Envelope.self, bytes), envelope.kind == kind,

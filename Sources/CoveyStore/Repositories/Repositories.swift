@@ -1,7 +1,9 @@
 package import CoveyModel
 
 /// The typed repositories over one store: nothing above them knows a key.
-package struct Repositories: Sendable {
+///
+/// A class, because every service and controller holds it, and a struct is copied field by field.
+package final class Repositories: Sendable {
     /// Machines.
     package let machines: Machines
     /// Images.

@@ -2,9 +2,9 @@ internal import CoveyModel
 internal import Synchronization
 
 /// What all repositories of one store share.
-struct RepositoryCore: Sendable {
+final class RepositoryCore: Sendable {
     /// The store.
-    var store: any Store
+    let store: any Store
     /// Makes ids.
     let ids: IdentifierSource
     /// The wall clock.
@@ -12,24 +12,36 @@ struct RepositoryCore: Sendable {
     /// Waits a little after a lost attempt, counted from 0.
     let pause: @Sendable (_ attempt: Int) async throws -> Void
     /// The uid slots that calls of this process are about to take.
-    let slots = SlotReservations()
+    let slots: SlotReservations
     /// The epoch at which this process registered each node.
-    let epochs = NodeEpochs()
+    let epochs: NodeEpochs
     /// Decoded VM records.
-    let decoded = DecodeCache()
+    let decoded: DecodeCache
 
     private static let attempts = 32
     private static let unknownOutcomes = 5
 
+    init(
+        store: any Store, ids: IdentifierSource, now: @escaping @Sendable () -> Timestamp,
+        pause: @escaping @Sendable (_ attempt: Int) async throws -> Void, sharing other: RepositoryCore? = nil
+    ) {
+        self.store = store
+        self.ids = ids
+        self.now = now
+        self.pause = pause
+        slots = other?.slots ?? SlotReservations()
+        epochs = other?.epochs ?? NodeEpochs()
+        decoded = other?.decoded ?? DecodeCache()
+    }
+
     /// A copy whose writing transactions go through `write`.
     func intercepting(_ write: @escaping @Sendable (Transaction) async throws -> TransactionResult) -> RepositoryCore {
-        var copy = self
-        copy.store = FencedStore(base: store, write: write)
-        return copy
+        RepositoryCore(store: FencedStore(base: store, write: write), ids: ids, now: now, pause: pause, sharing: self)
     }
 
     /// Repeats an attempt until it has a result: a lost compare answers nil, and an unknown outcome is followed by
     /// another attempt, which reads first what became of the one before.
+    @_semantics("optimize.sil.specialize.generic.never")
     func settle<T>(_ what: String, _ attempt: () async throws -> T?) async throws -> T {
         var unknown: [CoveyError] = []
         for number in 0..<RepositoryCore.attempts {

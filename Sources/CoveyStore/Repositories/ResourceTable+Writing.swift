@@ -56,6 +56,7 @@ extension ResourceTable {
 
     /// The first result of a request; nil where the request is new.
     /// Errors: ``ErrorCode/conflict`` where its content was another, or its result is gone.
+    @_semantics("optimize.sil.specialize.generic.never")
     func firstResult(
         _ entry: StoreEntry?, requestID: String, digest: String
     ) async throws -> (resource: Resource, operation: Operation?)? {
@@ -97,6 +98,7 @@ extension ResourceTable {
     ///   - digest: Tells the content from another's.
     ///   - extend: Adds the keys of this kind and completes the resource; called anew for each attempt. Returns the uid
     ///     slot.
+    @_semantics("optimize.sil.specialize.generic.never")
     func create(
         _ resource: Resource, node: NodeID?, bound: Bool, requestID: String, kind: OperationKind, digest: String,
         extend: (inout Draft, inout Resource) async throws -> Int?
@@ -138,6 +140,7 @@ extension ResourceTable {
     /// Changes what was seen.
     ///
     /// - Parameter also: Adds more to the transaction.
+    @_semantics("optimize.sil.specialize.generic.never")
     func updateStatus(
         _ id: Identifier<Resource>, also: (Loaded<Resource>, inout Draft) async throws -> Void = { _, _ in },
         change: (inout Resource.Status) throws -> Void
@@ -174,6 +177,7 @@ extension ResourceTable {
     /// Changes what was seen and stores an operation, in one transaction; recognises a repeat.
     ///
     /// - Parameter node: Who carries it out, by what was read.
+    @_semantics("optimize.sil.specialize.generic.never")
     func request(
         _ kind: OperationKind, on id: Identifier<Resource>, node: (Resource.Status) -> NodeID, requestID: String,
         change: (inout Resource.Status) throws -> Void
@@ -209,6 +213,7 @@ extension ResourceTable {
     /// - Parameters:
     ///   - node: Who carries it out, by what was read.
     ///   - digest: Tells the content from another's.
+    @_semantics("optimize.sil.specialize.generic.never")
     func requestChange(
         _ kind: OperationKind, on id: Identifier<Resource>, node: (Resource.Status) -> NodeID, requestID: String,
         digest: String, change: (inout Loaded<Resource>) throws -> Void
@@ -240,6 +245,7 @@ extension ResourceTable {
     /// Removes all keys of a resource in one transaction; idempotent.
     ///
     /// - Parameter also: Adds the keys of this kind.
+    @_semantics("optimize.sil.specialize.generic.never")
     func remove(
         _ id: Identifier<Resource>, also: (Loaded<Resource>, inout Draft) async throws -> Void = { _, _ in }
     ) async throws {

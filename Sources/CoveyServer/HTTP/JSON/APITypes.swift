@@ -1,4 +1,4 @@
-internal import CResources
+internal import CDescriptors
 internal import CoveyModel
 internal import GRPCCore
 internal import SwiftProtobuf

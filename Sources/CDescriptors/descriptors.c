@@ -1,6 +1,13 @@
-#include "resources.h"
+#include "descriptors.h"
 
 #pragma clang diagnostic ignored "-Wc23-extensions"
+
+static const unsigned char plain[] = {
+#embed "../CoveyAPI/Generated/covey.binpb"
+};
+
+const unsigned char *const covey_api = plain;
+const size_t covey_api_size = sizeof plain;
 
 static const unsigned char documented[] = {
 #embed "../CoveyAPI/Generated/documented.binpb"
