@@ -1,10 +1,12 @@
 # What quickstart and test share. Sourced, not run.
 
-build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils)
+. "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
+
+build_packages=(git pkg-config g++ libc6-dev libsqlite3-dev libarchive-dev zlib1g-dev binutils rsync)
 run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-static mmdebstrap kmod libsqlite3-0 nftables
     debian-archive-keyring ca-certificates etcd-server libjs-xterm node-xterm)
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
-    cpio docker-registry skopeo umoci iproute2 apache2-utils openssl rsync attr libcap2-bin curl
+    cpio docker-registry skopeo umoci iproute2 apache2-utils openssl dpkg-dev attr libcap2-bin curl
     etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
     python3-protobuf chromium)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
@@ -49,7 +51,7 @@ need_root() {
     [ "$(id -u)" = 0 ] && return
     command -v sudo >/dev/null || fail "this needs root" "run it as root, or install sudo"
     local name kept=("PATH=$PATH")
-    for name in COVEY_HOST COVEY_ROOT COVEY_BUILD COVEY_SEED COVEY_VMM_APIS SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
+    for name in COVEY_HOST COVEY_ROOT COVEY_BUILD COVEY_CACHE COVEY_SEED COVEY_VMM_APIS SWIFTLY_HOME_DIR SWIFTLY_BIN_DIR; do
         if [ -n "${!name:-}" ]; then kept+=("$name=${!name}"); fi
     done
     # A proxy URL may hold a password, so it stays out of the arguments, which sudo logs.
@@ -95,40 +97,26 @@ need_packages() {
     rm -f "$log"
 }
 
-# Installs ruff and mypy into .build/linters.
-need_linters() {
-    local linters=(ruff==0.17.5 mypy==2.5.0)
-    [ "$(cat .build/linters/versions 2>/dev/null)" = "${linters[*]}" ] && return
-    say "install ${linters[*]}"
-    python3 -m venv .build/linters && .build/linters/bin/pip install -q --disable-pip-version-check "${linters[@]}" ||
-        fail "the linters could not be installed" "check that pip can reach its package index"
-    echo "${linters[*]}" >.build/linters/versions
-}
+need_linters() { need_python_tools linters ruff==0.17.5 mypy==2.5.0 deno==2.9.9; }
 
 # Puts Prometheus and the OTLP messages for Python into .build/monitoring. Installing Prometheus would start a service.
 need_monitoring_tools() {
-    local directory=.build/monitoring packages=(prometheus) decoder=opentelemetry-proto==1.46.2
-    [ "$(cat $directory/versions 2>/dev/null)" = $decoder ] && return
-    say "download Prometheus and $decoder"
-    rm -rf $directory && python3 -m venv $directory
-    $directory/bin/pip install -q --disable-pip-version-check $decoder ||
-        fail "$decoder could not be installed" "check that pip can reach its package index"
+    local directory=.build/monitoring packages=(prometheus)
+    need_python_tools monitoring opentelemetry-proto==1.46.2
+    [ -e $directory/unpacked ] && return
+    say "download Prometheus"
     apt-cache show prometheus >/dev/null 2>&1 || apt-get update -qq
     if apt-cache policy promtool | grep -q 'Candidate: [0-9]'; then packages+=(promtool); fi
-    (cd $directory && apt-get -qq -o APT::Sandbox::User=root download "${packages[@]}" &&
-        for file in *.deb; do dpkg-deb -x "$file" . && rm "$file"; done) ||
+    (lock_cache tools && cd $directory && apt-get -qq -o APT::Sandbox::User=root download "${packages[@]}" &&
+        for file in *.deb; do dpkg-deb -x "$file" . && rm "$file" || exit; done) ||
         fail "Prometheus could not be downloaded" "apt-get update"
-    echo $decoder >$directory/versions
+    touch $directory/unpacked
 }
 
 # Installs what tests the HTTP API and the web console into .build/web.
 need_web_tools() {
-    local tools=(playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 websockets==17.4)
-    [ "$(cat .build/web/versions 2>/dev/null)" = "${tools[*]}" ] && return
-    say "install ${tools[*]}"
-    python3 -m venv .build/web && .build/web/bin/pip install -q --disable-pip-version-check "${tools[@]}" ||
-        fail "the web test tools could not be installed" "check that pip can reach its package index"
-    echo "${tools[*]}" >.build/web/versions
+    need_python_tools web playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 \
+        websockets==17.4
 }
 
 # Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.
@@ -154,17 +142,26 @@ build_progress() {
 # A build's output without its thousand steps: progress, errors, and how it ended.
 build_log() { build_progress | grep --line-buffered -vE 'in statically linked applications requires|is dangerous, better use|^Another instance of SwiftPM|^\[[0-9]+/[0-9]+\]|which are unhandled; explicitly declare|^    /.*/checkouts/|^(Fetching|Fetched|Computing|Computed|Creating|Working|Resolved)' || true; }
 
+# Sets $build from COVEY_BUILD.
+choose_build() {
+    build=${COVEY_BUILD:-release}
+    case $build in
+    release | debug | test | /*) ;;
+    *) fail "COVEY_BUILD is $build" "set it to release, debug or test, or to the absolute path of the programs' directory" ;;
+    esac
+}
+
 # Builds the programs, or takes those of a debug build, and puts them without symbols into a folder.
 #
-#   build_programs release|debug|test FOLDER
+#   build_programs release|debug|test|/DIRECTORY FOLDER
 build_programs() {
     local build=$1 target=$2 folder=.build/$1 program
-    [ "$build" != test ] || folder=.build-test/release
+    case $build in test) folder=.build-test/release ;; /*) folder=$build ;; esac
     if [ "$build" = release ]; then
         say "build (about 27 minutes on 2 cores the first time)"
         scripts/build-release 2>&1 | build_log ||
             fail "the build failed" "the lines above say why; about 4 GB of memory and disk are needed"
-        if [ -n "${SUDO_UID:-}" ]; then chown -R "$SUDO_UID:${SUDO_GID:-0}" .build Package.resolved; fi
+        if [ -n "${SUDO_UID:-}" ]; then chown -R "$SUDO_UID:${SUDO_GID:-0}" .build; fi
     fi
     for program in covey covey-guard covey-guest; do
         [ -x "$folder/$program" ] || fail "$folder/$program does not exist" "swift build, or unset COVEY_BUILD"

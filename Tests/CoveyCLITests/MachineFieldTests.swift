@@ -115,8 +115,7 @@ import Testing
 
     @Test("the stack reference lists exactly the keys of each kind", arguments: StackKind.allCases)
     func reference(_ kind: StackKind) throws {
-        let root = #filePath.split(separator: "/").dropLast(3).joined(separator: "/")
-        let lines = try readText("/\(root)/docs/reference/stack.md").split(separator: "\n")
+        let lines = try readText("docs/reference/stack.md").split(separator: "\n")
         let section = lines.drop { $0 != "## \(kind.rawValue)" }.dropFirst().prefix { !$0.hasPrefix("## ") }
         let keys = section.filter { $0.hasPrefix("| `") }.map { String($0.dropFirst(3).prefix { $0 != "`" }) }
         #expect(keys == kind.fields.map(\.name))

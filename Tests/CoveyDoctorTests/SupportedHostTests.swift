@@ -7,11 +7,11 @@ import Testing
     private func check(_ id: String, _ version: String) throws -> ProgramOutput {
         let script = """
             set -euo pipefail
-            . "$0/../../scripts/lib.sh"
+            . "$0/scripts/lib.sh"
             need_supported_host <(echo "ID=$1 VERSION_ID=$2 PRETTY_NAME=$1-$2")
             echo "${run_packages[@]}"
             """
-        return try ProgramOutput(of: ["/bin/bash", "-c", script, parentFolder(#filePath), id, version])
+        return try ProgramOutput(of: ["/bin/bash", "-c", script, linkTarget("/proc/self/cwd"), id, version])
     }
 
     @Test("older releases are refused", arguments: [("debian", "9"), ("debian", "11"), ("ubuntu", "22.04")])

@@ -38,12 +38,12 @@ struct ConsoleTests {
         try await host.succeed("run", "-d", "--name", "stream", "busybox", "--", "yes", "covey-output")
         let id = try await host.ready("stream").id
         let journal = "\(host.root)/vms/\(id)/logs/exec-main"
+        try await eventually("it has written 1 MiB", within: .seconds(120)) { try bytes(below: journal) > 1 << 20 }
         var largest: Int64 = 0
         try await watch(for: Self.time) {
             largest = max(largest, try bytes(below: journal))
             return 0
         }
-        #expect(largest > 1 << 20, "\(largest)")
         #expect(largest < 24 << 20, "\(largest)")
         try await host.succeed("vm", "stop", "--timeout", "3s", "stream")
         try await host.succeed("vm", "rm", "stream")

@@ -1,5 +1,6 @@
 import CoveyModel
 import CoveySystem
+import Glibc
 
 extension TestHost {
     /// Starts the daemon of a new root that has a kernel.
@@ -11,13 +12,33 @@ extension TestHost {
             try await start()
             return try await importKernel()
         }
+        try await start(copying: try await Self.template())
+    }
+
+    /// Runs a test on a host that has a kernel and the image `debian`.
+    ///
+    /// They are those of the gate's `./quickstart`, if it ran. Otherwise the daemon builds the image, for which it needs
+    /// apt, and so has no namespace for VM networking.
+    static func withDebian(_ body: (TestHost) async throws -> Void) async throws {
+        let installed = getenv("COVEY_QUICKSTART_ROOT").map { String(cString: $0) }
+        try await with(start: false, networking: installed != nil) { host in
+            if let installed {
+                try await host.start(copying: installed)
+            } else {
+                try await host.startWithKernel()
+                try await host.succeed("image", "build", "debian", limit: .seconds(600))
+            }
+            try await body(host)
+        }
+    }
+
+    private func start(copying source: String) async throws {
         let script = """
             cp -a "$1/state" "$1/images" "$2/"
             cp -al "$1/kernels" "$2/"
             jq --arg id "$3" '.instance = $id' "$1/state/identity.json" >"$2/state/identity.json"
             """
-        try await runScript(
-            script, try await Self.template(), root, "\(InstanceID(random: .random(in: .min ... .max)))")
+        try await runScript(script, source, root, "\(InstanceID(random: .random(in: .min ... .max)))")
         try await start()
     }
 

@@ -2,12 +2,12 @@ import CoveyModel
 import Testing
 
 /// One VM goes through all of it, because each boot of systemd is expensive.
-@Suite("Debian with systemd", .tags(.machine), .serialized, .host(networking: false))
+@Suite("Debian with systemd", .tags(.machine))
 struct DebianTests {
     @Test("systemd comes up, a killed agent is replaced or reported, and reboot and power-off differ")
-    func systemd() async throws {
-        let host = try await TestHost.current()
-        try await host.succeed("image", "build", "debian", limit: .seconds(600))
+    func systemd() async throws { try await TestHost.withDebian(lifecycle) }
+
+    private func lifecycle(_ host: TestHost) async throws {
         try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: .seconds(180))
         try await agentDies(host)
         try await agentIsLost(host)

@@ -18,7 +18,6 @@ import Testing
 /// make it a longer run.
 @Suite("The HTTP API conforms to its OpenAPI document")
 struct OpenAPIConformanceTests {
-    private static let checkout = "\(parentFolder(#filePath))/../../.."
     private static let marker = "COVEY_TEST_ISOLATED"
 
     /// Generated requests name arbitrary hosts, so the test repeats itself in a network namespace with no route out.
@@ -61,8 +60,8 @@ struct OpenAPIConformanceTests {
                 group.addTask { try await controllers.run() }
                 let port = try await cluster.http(token).port
                 let output = try await run([
-                    "COVEY_TOKEN=\(token)", "\(Self.checkout)/.build/web/bin/python", "-B",
-                    "\(Self.checkout)/Tests/Web/api/conformance.py", "http://127.0.0.1:\(port)",
+                    "COVEY_TOKEN=\(token)", ".build/web/bin/python", "-B",
+                    "Tests/Web/api/conformance.py", "http://127.0.0.1:\(port)",
                 ])
                 print(output)
             }
