@@ -65,17 +65,10 @@ let yams = Target.Dependency.product(name: "Yams", package: "Yams")
 let guestModules = ["CoveyValues", "CoveySystem", "CoveyArchive", "CoveyGuestProtocol", "CoveyGuest"]
 let optimised: [SwiftSetting] = [.unsafeFlags(["-Xfrontend", "-O"], .when(configuration: .release))]
 
-// These wait for I/O, and specializing generic code for their types would be half of their compile time (ADR 64).
-// A loop over many bytes belongs in another module.
-let controlModules = [
-    "CoveyAPI", "CoveyCatalogs", "CoveyCLI", "CoveyClient", "CoveyCloudHypervisor", "CoveyConfiguration", "CoveyDaemon",
-    "CoveyDoctor", "CoveyEtcdStore", "CoveyNode", "CoveyOIDC", "CoveyPKI", "CoveyServer", "CoveyShares", "CoveyStacks",
-]
-let unspecialized: [SwiftSetting] = [.unsafeFlags(["-Xllvm", "-sil-disable-pass=generic-specializer"])]
-
 func module(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
-    let optimisation = guestModules.contains(name) ? optimised : controlModules.contains(name) ? unspecialized : []
-    return .target(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: common + optimisation)
+    .target(
+        name: name, dependencies: dependencies, exclude: exclude,
+        swiftSettings: common + (guestModules.contains(name) ? optimised : []))
 }
 
 func tests(

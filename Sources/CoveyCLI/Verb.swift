@@ -40,6 +40,7 @@ struct GlobalOptions: ParsableArguments, Sendable {
     }
 
     /// Runs `body` with a connection to the daemon.
+    @_semantics("optimize.sil.specialize.generic.never")
     func connect<Result: Sendable>(
         _ body: @escaping @Sendable (CoveyClient) async throws -> Result
     ) async throws -> Result {
@@ -79,6 +80,7 @@ extension Action {
     func exitCode(of error: CoveyError) -> Int32 { error.code.exitCode }
 
     /// Does it, tells a failure, and returns the exit code.
+    @_semantics("optimize.sil.specialize.generic.never")
     func execute() async -> Int32 {
         do {
             return try await perform()
@@ -97,6 +99,7 @@ extension Action {
 }
 
 extension Verb {
+    @_semantics("optimize.sil.specialize.generic.never")
     mutating func run() async throws {
         let code = await execute()
         if code != 0 { throw ExitCode(code) }

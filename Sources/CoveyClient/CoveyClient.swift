@@ -159,6 +159,7 @@ package struct CoveyClient: Sendable {
     }
 
     /// A call that may be repeated: a read, or a mutation with its request id.
+    @_semantics("optimize.sil.specialize.generic.never")
     func repeatable<Result: Sendable>(_ body: @Sendable () async throws -> Result) async throws -> Result {
         var pause = Duration.milliseconds(100)
         for _ in 0..<3 {
@@ -177,6 +178,7 @@ package struct CoveyClient: Sendable {
     /// Repeats a call or a watch while the daemon restarts, for at most ``patience``.
     ///
     /// - Parameter includingStore: Whether to retry also when the daemon responds but its store is unavailable.
+    @_semantics("optimize.sil.specialize.generic.never")
     package func reconnecting<Result: Sendable>(includingStore: Bool = false, _ body: () async throws -> Result)
         async throws -> Result
     {
@@ -202,6 +204,7 @@ package struct CoveyClient: Sendable {
     }
 
     /// A call whose failure is told as what it is. It is repeated only if the daemon has turned it away and said when.
+    @_semantics("optimize.sil.specialize.generic.never")
     func once<Result: Sendable>(_ body: @Sendable () async throws -> Result) async throws -> Result {
         var waited = Duration.zero
         while true {

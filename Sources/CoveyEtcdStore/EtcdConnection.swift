@@ -65,6 +65,7 @@ final class EtcdConnection: Sendable {
     /// Sends one request and takes one response.
     ///
     /// - Parameter needsLeader: Whether a member without a leader is to refuse it.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Request, Response>(
         _ method: EtcdMethod<Request, Response>, _ request: Request, within limit: Duration, needsLeader: Bool = true
     ) async throws(EtcdFailure) -> Response {

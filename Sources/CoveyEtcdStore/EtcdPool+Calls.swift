@@ -15,6 +15,7 @@ extension EtcdPool {
     ///   - isRead: Whether an answer older than what was seen before is refused: members of 3.4 may give one.
     /// - Throws: ``CoveyError`` as ``EtcdFailure/verdict(_:)`` has it; ``OutOfRangeError``; `CancellationError`
     ///   between two attempts.
+    @_semantics("optimize.sil.specialize.generic.never")
     func perform<Request, Response>(
         _ method: EtcdMethod<Request, Response>, _ request: Request, on lane: EtcdLane, _ kind: EtcdFailure.Kind,
         isRead: Bool = false

@@ -10,11 +10,13 @@ struct Output: Sendable {
     let format: OutputFormat
 
     /// A list.
+    @_semantics("optimize.sil.specialize.generic.never")
     func list<Item: Encodable>(_ items: [Item], _ columns: [Column<Item>], name: (Item) -> String) throws {
         Standard.output(try text(items, columns, name: name))
     }
 
     /// One object; as a table it is YAML.
+    @_semantics("optimize.sil.specialize.generic.never")
     func object<Item: Encodable>(_ item: Item, name: String) throws {
         switch format {
         case .table, .yaml: Standard.output(try ModelPrinter.object(item, .yaml))
@@ -24,6 +26,7 @@ struct Output: Sendable {
     }
 
     /// What a mutation answered: as a table its name.
+    @_semantics("optimize.sil.specialize.generic.never")
     func mutated<Item: Encodable>(_ item: Item, name: String) throws {
         switch format {
         case .table, .name: Standard.output(name + "\n")
@@ -33,6 +36,7 @@ struct Output: Sendable {
     }
 
     /// What a mutation that makes several things answered: a list, and as a table their names.
+    @_semantics("optimize.sil.specialize.generic.never")
     func mutated<Item: Encodable>(_ items: [Item], name: (Item) -> String) throws {
         switch format {
         case .table, .name: Standard.output(items.map { name($0) + "\n" }.joined())
@@ -41,6 +45,7 @@ struct Output: Sendable {
         }
     }
 
+    @_semantics("optimize.sil.specialize.generic.never")
     func text<Item: Encodable>(_ items: [Item], _ columns: [Column<Item>], name: (Item) -> String) throws -> String {
         switch format {
         case .json: return try ModelPrinter.list(items, .json)

@@ -82,7 +82,7 @@ private final class SparseFile: Sendable {
         let data = lseek(file.raw, off_t(start), 3)
         if data < 0 && errno == ENXIO { return .zeros(size - start) }
         if data > start { return .zeros(Int64(data) - start) }
-        var bytes = [UInt8].zeros(Int(min(SparseFile.piece, size - start)))
+        var bytes = [UInt8](repeating: 0, count: Int(min(SparseFile.piece, size - start)))
         let got = try bytes.withUnsafeMutableBytes { buffer in
             try check("pread", path) { pread(file.raw, buffer.baseAddress, buffer.count, off_t(start)) }
         }

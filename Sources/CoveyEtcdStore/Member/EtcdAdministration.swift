@@ -238,6 +238,7 @@ package final class EtcdAdministration: Sendable {
         return check.isWhole
     }
 
+    @_semantics("optimize.sil.specialize.generic.never")
     private func call<Request, Response>(
         _ method: EtcdMethod<Request, Response>, _ request: Request, within limit: Duration? = nil
     ) async throws -> Response {

@@ -150,6 +150,7 @@ extension EtcdMember {
     // MARK: Others
 
     /// Runs with the first of the others that votes and has a leader, and with the members as it knows them.
+    @_semantics("optimize.sil.specialize.generic.never")
     func withVoter<T>(
         _ record: MemberRecord, _ body: (EtcdAdministration, [EtcdAdministration.Member]) async throws -> T
     ) async throws -> T {

@@ -46,6 +46,7 @@ package final class NodeContext: Sendable {
 
     /// Repeats an idempotent step until the store responds.
     @discardableResult
+    @_semantics("optimize.sil.specialize.generic.never")
     func overOutages<T>(_ body: () async throws -> T) async throws -> T {
         var isLogged = false
         while true {

@@ -74,7 +74,8 @@ struct AuditFiles: Sendable {
             if fileExists(path(first)) { throw error }
             return []
         }
-        return bytes.completeLines.map(AuditLine.init)
+        return bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).dropLast().map(
+            AuditLine.init)
     }
 
     /// The newest matching entries, oldest first. The start of a call that has ended is left out.

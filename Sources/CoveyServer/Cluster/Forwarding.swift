@@ -84,6 +84,7 @@ extension ServiceContext {
     }
 
     /// Calls the node that ``OnOtherNode`` names, for a handler that needs several nodes and cannot be forwarded.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<T>(_ other: OnOtherNode, _ body: (PeerPool.Client) async throws -> T) async throws -> T {
         guard let peers, Caller.current?.node == nil else { throw other.refusal }
         return try await peers.call(other.node, body)

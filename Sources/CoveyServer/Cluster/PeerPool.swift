@@ -46,6 +46,7 @@ package final class PeerPool: Sendable {
     }
 
     /// Calls a node. Errors: what its daemon sent; ``ErrorCode/unavailable`` naming the node if it cannot be reached.
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<T>(_ node: NodeID, _ body: (Client) async throws -> T) async throws -> T {
         let client = try await client(for: node)
         do { return try await body(client) } catch let error as RPCError {

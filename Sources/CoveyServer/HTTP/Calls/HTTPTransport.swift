@@ -69,6 +69,7 @@ struct HTTPCaller: Sendable {
         return last.withLock { $0 }
     }
 
+    @_semantics("optimize.sil.specialize.generic.never")
     func call<Response: Message>(_ method: MethodDescriptor, _ request: some Message) async throws -> Response {
         try Response(serializedBytes: try await call(method) { try request.serializedBytes() })
     }
