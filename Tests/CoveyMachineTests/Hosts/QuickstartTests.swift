@@ -26,6 +26,12 @@ struct QuickstartTests {
             let installed = try await quickstart(host, file)
             #expect(installed.code == 0 && installed.lines.contains("ID=small"), "\(installed)")
 
+            let damage =
+                #"cd "$1"; dpkg-deb -R "$2" bad; cp /bin/false bad/usr/lib/covey/covey; dpkg-deb -Znone -b bad"#
+            try await runScript(damage, host.folder, file)
+            let broken = try await quickstart(host, "\(host.folder)/bad.deb")
+            #expect(broken.code == 1 && broken.error.contains("do not run on this host"), "\(broken)")
+
             let recorded = try readText("\(host.root)/daemon.pid")
             let pid = try #require(Int32(recorded.dropLast()))
             try #require(try linkTarget("/proc/\(pid)/exe") == "\(host.root)/lib/covey")
