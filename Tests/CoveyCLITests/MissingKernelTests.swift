@@ -27,7 +27,7 @@ import Testing
     @Test("a caller who may not import a kernel is told what an administrator must do")
     func denied() {
         let error = MissingKernel.explained(CoveyError(.denied, "permission denied"))
-        #expect(error.code == .denied)
+        #expect(error.code == .notFound)
         #expect(error.message.hasPrefix("there is no kernel to boot"))
         #expect(error.remedy?.contains("covey kernel share") == true)
     }

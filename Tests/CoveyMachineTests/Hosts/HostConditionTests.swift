@@ -34,7 +34,7 @@ struct HostConditionTests {
     func noKernel() async throws {
         try await TestHost.with { host in
             for (arguments, code) in [
-                (["vm", "create", "--dry-run", "busybox"], 3), (["run", "--rm", "busybox", "--", "true"], 125),
+                (["vm", "create", "busybox"], 3), (["run", "--rm", "busybox", "--", "true"], 125),
             ] as [([String], Int32)] {
                 let outcome = try await host.run(arguments)
                 #expect(outcome.code == code && outcome.error.contains("covey kernel import"), "\(outcome)")

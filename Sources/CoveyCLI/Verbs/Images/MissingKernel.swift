@@ -74,6 +74,8 @@ struct MissingKernel: Sendable {
             let file = "to use a kernel package or file instead: covey kernel import FILE"
             error.remedy = cause.remedy.map { "\($0); \(file)" } ?? file
         }
+        // Scripts rely on the exit code of a missing kernel, whatever prevented the import.
+        error.code = .notFound
         // Without the resource, a missing tool on the host is not taken for a missing command in the VM.
         error.resource = nil
         return error
