@@ -16,25 +16,25 @@ package final class AgentServer {
     /// Bytes of answers that may wait: a host that asks and never reads is cut off.
     private static let mostQueued = 8 << 20
 
-    private let loop: EventLoop
-    private let link: AgentLink
-    private let duties: any MachineDuties
+    let loop: EventLoop
+    let link: AgentLink
+    let duties: any MachineDuties
     private var session = GuestSideSession()
     private var hello: GuestHello
-    private var defaults = ProgramDefaults()
-    private var execs: [String: Exec] = [:]
+    private(set) var defaults = ProgramDefaults()
+    private(set) var execs: [String: Exec] = [:]
     private var order: [String] = []
     private var channels: [UInt32: String] = [:]
     private var lastServed = 0
-    private var goingDown: GuestShutdown?
-    private var mainTaken: (() -> Void)?
-    private(set) var stopping: StopSequence?
+    var goingDown: GuestShutdown?
+    var mainTaken: (() -> Void)?
+    var stopping: StopSequence?
     private var inputCredits: [UInt32: UInt64] = [:]
-    private var readiness: Readiness?
-    private lazy var health = HealthWatch(loop: loop) { [weak self] in self?.tell($0) }
+    private(set) var readiness: Readiness?
+    lazy var health = HealthWatch(loop: loop) { [weak self] in self?.tell($0) }
     private let streams: HostStreams
     private let turn: CopyTurn
-    private let cutOff = CutOffExecs()
+    let cutOff = CutOffExecs()
     /// Which session it is.
     private var sessions: UInt64 = 0
     /// What is to begin when programs are held no more.
@@ -142,7 +142,7 @@ package final class AgentServer {
     }
 
     /// Whether a host has a session and takes what is said in it.
-    private var isHeard: Bool { session.isOpen && link.taken > 0 }
+    var isHeard: Bool { session.isOpen && link.taken > 0 }
 
     private func sessionGone() {
         session.reset()
@@ -207,6 +207,7 @@ package final class AgentServer {
         var reply = GuestReply(number: number)
         do throws(CoveyError) {
             if case .goOn(let news)? = request, let copy = news.copy { return try goOn(news, as: copy, number) }
+            if case .flush? = request { return flush(number) }
             try carryOut(request, &reply)
         } catch {
             reply.error = error
@@ -241,7 +242,7 @@ package final class AgentServer {
             duties.reseed(news.seed)
             duties.letGo(sharesMemory: news.sharesMemory)
             note(held: false)
-        case .ping: break
+        case .ping, .flush: break
         case .setNetwork(let network, let hostname):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             try duties.setNetwork(network, hostname: hostname)
@@ -258,6 +259,12 @@ package final class AgentServer {
         case .setHealth(let probe):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             if goingDown == nil { health.watch(probe, defaults) }
+        }
+    }
+
+    private func flush(_ number: UInt64) {
+        duties.flush { [asked = sessions] in
+            if asked == self.sessions { self.send(self.session.reply(GuestReply(number: number))) }
         }
     }
 
@@ -355,7 +362,7 @@ package final class AgentServer {
                 .exhausted, "the VM has reached its limit of \(AgentServer.mostExecs) execs",
                 remedy: "stop some of them (covey exec ls)")
         }
-        let main = request.id == mainExecID ? defaults.main : nil
+        let main = defaults.main(for: request)
         let exec =
             if let shell = request.shell {
                 try Exec.serving(shell, request, beside: execs.values, defaults, loop: loop)
@@ -433,57 +440,6 @@ package final class AgentServer {
             mainTaken = { self.shutDown(.powerOff, grace: .seconds(2), reason: "program ended") }
             powerOffWhenIgnored(patience: 2)
         }
-    }
-
-    /// The machine's program has ended, and the machine powers off once a host has taken that in. One that is there and
-    /// does not gets some seconds; while none is, the machine waits: the daemon that comes back is to learn the code.
-    private func powerOffWhenIgnored(patience: Int) {
-        loop.after(.seconds(3)) {
-            guard self.goingDown == nil else { return }
-            let patience = self.isHeard ? patience - 1 : 2
-            if patience == 0 { self.mainTaken?() } else { self.powerOffWhenIgnored(patience: patience) }
-        }
-    }
-
-    /// The VM's command; nil if it has none.
-    var command: Exec? { execs[mainExecID] }
-
-    /// Runs `body` once the host has acknowledged the main program's end, at most after `limit`.
-    private func awaitMainTaken(_ limit: Duration, _ body: @escaping () -> Void) {
-        guard execs[mainExecID]?.exit != nil else { return body() }
-        mainTaken = loop.once(after: limit, body)
-    }
-
-    // MARK: going down
-
-    /// Announces that the machine goes down, and does it.
-    package func shutDown(_ how: GuestShutdown, grace: Duration, reason: String) {
-        guard goingDown == nil else { return }
-        goingDown = how
-        readiness?.end()
-        health.end()
-        tell(how == .reboot ? .rebooting : .poweringOff(reason: reason))
-        guard duties.beginShutdown(how) else {
-            loop.after(grace) { self.finish(how) }
-            return
-        }
-        stopping = StopSequence(
-            duties: duties, running: { (self.execs.values + self.cutOff.all).filter { $0.exit == nil } },
-            done: { self.awaitMainTaken(self.isHeard ? .seconds(2) : .zero) { self.finish(how) } })
-        stopping?.begin(signal: defaults.stopSignal, grace: grace, loop: loop)
-    }
-
-    /// The machine goes down by itself: tells the host.
-    package func announce(_ event: GuestEvent) {
-        guard goingDown == nil else { return }
-        goingDown = event == .rebooting ? .reboot : .powerOff
-        tell(event)
-        link.flush(limit: .milliseconds(200))
-    }
-
-    private func finish(_ how: GuestShutdown) {
-        link.finish(limit: .seconds(1))
-        duties.end(how)
     }
 
     /// Reaps a child that is one of the programs. Returns false where it is not.

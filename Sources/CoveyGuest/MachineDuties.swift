@@ -26,11 +26,13 @@ package protocol MachineDuties: AnyObject {
     func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError)
     /// Asks the image's init to shut down. Returns true if there is none to ask, and the agent must do it.
     func beginShutdown(_ how: GuestShutdown) -> Bool
+    /// Writes all cached data to the disks in the background, and then calls `done`.
+    func flush(then done: @escaping () -> Void)
     /// Sends a signal to every other process, if the agent is the init.
     func signalAll(_ signal: Int32)
     /// Whether the agent is the init and other processes exist.
     var hasProcesses: Bool { get }
-    /// Ends the machine at once.
+    /// Kills all processes, flushes the disks and ends the machine.
     func end(_ how: GuestShutdown)
 }
 

@@ -46,6 +46,8 @@ final class ChannelSession: GuestSession {
         _ = try await core.perform(.shutdown(how, graceMilliseconds: milliseconds))
     }
 
+    func flush(within limit: Duration) async throws { _ = try await core.perform(.flush, within: limit) }
+
     func setClock(_ time: Timestamp) async throws { _ = try await core.perform(.setClock(time)) }
 
     func ping() async throws { _ = try await core.perform(.ping) }

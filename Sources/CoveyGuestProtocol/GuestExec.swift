@@ -46,6 +46,9 @@ package struct GuestExecRequest: Hashable, Sendable {
     /// Makes it an ssh server, whose program the agent chooses, and which ends when nobody is attached to it; only for
     /// agents with ``GuestAbilities/shell``.
     package var shell: GuestShell?
+    /// Whether the VM exists to run it, as for a task. It gets the stop signal, and in a VM without a main process also
+    /// the process environment of one. Older agents ignore this.
+    package var isCommand = false
 
     /// Makes a request.
     package init(

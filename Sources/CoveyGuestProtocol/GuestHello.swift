@@ -52,6 +52,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let runtime = GuestAbilities(rawValue: 1 << 36)
     /// Follows ``GuestCopy/staysFrozen``.
     package static let warmUp = GuestAbilities(rawValue: 1 << 37)
+    /// Follows ``GuestRequest/flush``.
+    package static let flush = GuestAbilities(rawValue: 1 << 45)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

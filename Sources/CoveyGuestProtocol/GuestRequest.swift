@@ -43,6 +43,8 @@ package enum GuestRequest: Hashable, Sendable {
     case hold
     /// Set the clock, make what is random anew, and let the programs go on.
     case goOn(GuestGoingOn)
+    /// Write all cached data to the disks; only for agents with ``GuestAbilities/flush``.
+    case flush
 }
 
 /// What a guest is told before its programs go on: time has passed, or somebody else has its memory too.

@@ -82,7 +82,12 @@ package protocol GuestSession: Sendable {
     func signal(_ id: String, _ number: Int32) async throws
 
     /// Asks the machine to go down in order, and forces it after `grace`. Returns when the guest has begun.
+    ///
+    /// Without a grace period the guest kills its processes and flushes its disks, also during an earlier shutdown.
     func shutdown(_ how: GuestShutdown, grace: Duration) async throws
+
+    /// Returns when all earlier writes are on their disks. Only for agents with ``GuestAbilities/flush``.
+    func flush(within limit: Duration) async throws
 
     /// Sets the guest's wall clock.
     func setClock(_ time: Timestamp) async throws

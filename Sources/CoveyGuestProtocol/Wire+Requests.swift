@@ -37,7 +37,7 @@ extension GuestRequest {
             out.put(24) { request.encode(&$0) }
             out.put(5, attachment)
         case .setHealth(let probe): if let probe { out.put(25) { probe.encode(&$0) } }
-        case .hold: break
+        case .hold, .flush: break
         case .goOn(let news):
             out.put(11, signed: news.clock.milliseconds)
             out.put(70, news.seed)
@@ -76,6 +76,7 @@ extension GuestRequest {
         case .setHealth: 25
         case .hold: 70
         case .goOn: 71
+        case .flush: 83
         }
     }
 
@@ -121,6 +122,7 @@ extension GuestRequest {
         case 25:
             guard let inner = try fields.message(25) else { return .setHealth(nil) }
             return .setHealth(try Probe(inner))
+        case 83: return .flush
         case 70: return .hold
         case 71:
             var news = GuestGoingOn(
@@ -226,6 +228,7 @@ extension GuestExecRequest {
         out.put(3, terminalSize)
         out.put(4, UInt64(overflow.rawValue))
         if let shell { out.put(40) { shell.encode(&$0) } }
+        out.put(46, flag: isCommand)
     }
 
     fileprivate init(_ fields: FieldReader) throws(FrameFault) {
@@ -234,5 +237,6 @@ extension GuestExecRequest {
             id: try fields.required(1), program: program, terminalSize: try fields.terminalSize(3),
             overflow: try fields.value(4, GuestOverflow.self))
         if let inner = try fields.message(40) { shell = try GuestShell(inner) }
+        isCommand = try fields.flag(46)
     }
 }

@@ -42,6 +42,10 @@ final class RecordedDuties: MachineDuties {
         record.add("begin \(how)")
         return true
     }
+    func flush(then done: @escaping () -> Void) {
+        record.add("flush")
+        done()
+    }
     func signalAll(_ signal: Int32) {}
     var hasProcesses: Bool { false }
     func end(_ how: GuestShutdown) { record.add("end \(how)") }

@@ -302,6 +302,8 @@ package final class MachineInit: MachineDuties {
         }
     }
 
+    package func flush(then done: @escaping () -> Void) { BackgroundSync.start(on: loop, then: done) }
+
     package func signalAll(_ signal: Int32) {
         if role == .plain { _ = kill(-1, signal) }
     }
@@ -332,13 +334,13 @@ package final class MachineInit: MachineDuties {
     }
 
     package func end(_ how: GuestShutdown) {
-        if role == .plain {
+        if role != .waiting {
             _ = kill(-1, SIGKILL)
             reapAll()
         }
         sync()
+        MachineDisks.settle()
         if role != .besideInit {
-            MachineDisks.settle()
             attempt { () throws(SystemError) in
                 try mountFileSystem("none", nil, "/", COVEY_MOUNT_REMOUNT | COVEY_MOUNT_READ_ONLY)
             }

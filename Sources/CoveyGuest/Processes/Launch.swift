@@ -14,7 +14,14 @@ struct ProgramDefaults {
     var stopSignal = SIGTERM
     /// Starts the VM's command, and knows the namespace that other processes join; nil unless the agent is the init.
     var main: MainProcess?
+    /// Whether the VM has neither a main process nor an init.
+    var isIdle = false
     var oomKills: OOMWatch?
+
+    /// ``main`` if it is to start this request.
+    func main(for request: GuestExecRequest) -> MainProcess? {
+        request.id == mainExecID || request.isCommand && isIdle ? main : nil
+    }
 
     /// The same limits and namespace, without the image's environment, user and directory.
     var bare: ProgramDefaults { ProgramDefaults(resetsOOMScore: resetsOOMScore, limits: limits, main: main) }
@@ -31,7 +38,8 @@ extension ProgramDefaults {
         user = runtime.user ?? configuration.image.user
         limits = runtime.ulimits
         stopSignal = (runtime.stopSignal ?? configuration.image.stopSignal).flatMap(LinuxSignal.number) ?? SIGTERM
-        if case .program = configuration.purpose, getpid() == 1 { main = MainProcess(noInit: runtime.noInit) }
+        isIdle = configuration.purpose == .idle
+        if getpid() == 1 { main = MainProcess(noInit: runtime.noInit) }
         self.resetsOOMScore = resetsOOMScore
     }
 }
@@ -75,6 +83,9 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
         name.contains("/")
         ? [name]
         : (environment["PATH"] ?? "")[...].parts(58).map { "\($0)/\(name)" } + ["\(toolPrograms)/\(name)"]
+    if request.isCommand, let path = program.workingDirectory {
+        attempt { () throws(SystemError) in try makeFolder(resolvedPath(path), mode: 0o755) }
+    }
     let descriptors = try openDescriptors(request, owner: identity)
     defer { for descriptor in Set(descriptors.theirs) { close(descriptor) } }
     let spawn = Spawn(
@@ -85,7 +96,7 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
         limits: defaults.limits, namespace: defaults.main?.namespace)
     do throws(LaunchFailure) {
         let started =
-            if request.id == mainExecID, let main = defaults.main { try main.start(spawn) } else { try spawn.start() }
+            if let main = defaults.main(for: request) { try main.start(spawn) } else { try spawn.start() }
         return LaunchedProgram(
             pid: started.pid, pidfd: started.pidfd, input: descriptors.input, output: descriptors.output,
             error: descriptors.error)

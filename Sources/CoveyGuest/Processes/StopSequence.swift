@@ -22,23 +22,29 @@ final class StopSequence {
         self.done = done
     }
 
-    private var command: Exec? { running().first { $0.request.id == mainExecID } }
+    /// A task that was restored from a snapshot runs beside the snapshot's main process.
+    private var commands: [Exec] { running().filter { $0.request.id == mainExecID || $0.request.isCommand } }
 
     func begin(signal: Int32, grace: Duration, loop: EventLoop) {
-        command?.signalProcess(signal)
-        loop.after(grace) {
-            guard self.stage != .done else { return }
-            self.stage = .killed
-            self.duties.signalAll(SIGKILL)
-            // A process in uninterruptible sleep must not keep the disks from being flushed.
-            loop.after(.milliseconds(500)) { self.finish() }
-        }
+        guard grace > .zero else { return kill(loop: loop) }
+        for command in commands { command.signalProcess(signal) }
+        loop.after(grace) { self.kill(loop: loop) }
+        advance()
+    }
+
+    /// Ends the grace period.
+    func kill(loop: EventLoop) {
+        guard stage == .command || stage == .others else { return }
+        stage = .killed
+        duties.signalAll(SIGKILL)
+        // A process in uninterruptible sleep must not keep the disks from being flushed.
+        loop.after(.milliseconds(500)) { self.finish() }
         advance()
     }
 
     /// To be called whenever a process has exited.
     func advance() {
-        if stage == .command, command == nil {
+        if stage == .command, commands.isEmpty {
             stage = .others
             duties.signalAll(SIGTERM)
             duties.signalAll(SIGCONT)

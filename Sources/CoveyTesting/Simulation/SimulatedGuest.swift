@@ -6,7 +6,7 @@ internal import Synchronization
 /// What goes on inside a simulated machine; it lives in the process, not in a daemon.
 ///
 /// Programs are words: `sleep` runs until it is signalled, `exit N` ends at once, `say TEXT` writes a line and ends,
-/// `deaf` runs and ignores a request to shut down.
+/// `deaf` runs and ignores the stop signal, and `hang` also keeps its guest from shutting down when it is killed.
 struct SimulatedGuest: Sendable {
     var booted = false
     var configured = false
@@ -22,6 +22,8 @@ struct SimulatedGuest: Sendable {
     var silent = false
     var clock: Timestamp?
     var held = false
+    /// Whether it has writes that are not on its disks yet.
+    var isDirty = false
     /// What it was told when it went on last.
     var sharesMemory = false
     /// Where disks are seen, by their serials.
@@ -33,6 +35,7 @@ struct SimulatedGuest: Sendable {
         var output: [UInt8] = []
         var exit: GuestExit?
         var deaf = false
+        var hangs = false
     }
 
     mutating func start(_ id: String, _ program: Program) {
@@ -45,6 +48,7 @@ struct SimulatedGuest: Sendable {
             exec.exit = .exited(0)
         case "sleep": break
         case "deaf": exec.deaf = true
+        case "hang": (exec.deaf, exec.hangs) = (true, true)
         case let other: exec.exit = .notStarted(code: 127, message: "\(other ?? "") not found")
         }
         execs[id] = exec
@@ -74,6 +78,21 @@ extension SimulatedHost {
     package func finishProgram(_ name: String, _ exit: GuestExit) {
         change { $0.processes[name]?.guest.execs[mainExecID]?.exit = exit }
     }
+
+    /// What a guest did for its processes and their data.
+    package enum GuestStep: Hashable, Sendable { case stopSignal, flush }
+
+    /// Has a VM's guest write to its disks without syncing them.
+    package func write(in machine: MachineID) {
+        change { state in
+            for (name, process) in state.processes where process.plan.machine == machine {
+                state.processes[name]?.guest.isDirty = true
+            }
+        }
+    }
+
+    /// The stop signals of a VM's guests, and their flushes of what ``write(in:)`` left.
+    package func guestSteps(_ machine: MachineID) -> [GuestStep] { state.withLock { $0.guestSteps[machine] ?? [] } }
 
     /// Lets a guest's programs listen.
     package func listen(_ name: String, on ports: [ListeningPort]) {
@@ -183,7 +202,7 @@ package final class SimulatedSession: GuestSession {
         hello = GuestHello(
             abilities: [
                 .exec, .clock, .shutdown, .mounts, .shares, .network, .figures, .growth, .identity, .health, .hold,
-                .plugging, .fork, .copy, .warmUp,
+                .plugging, .fork, .copy, .warmUp, .flush,
             ],
             agentVersion: "simulated", bootID: name,
             timings: GuestBootTimings(agentStarted: .milliseconds(1), rootMounted: .milliseconds(2)),
@@ -264,7 +283,10 @@ package final class SimulatedSession: GuestSession {
     }
 
     package func shutdown(_ how: GuestShutdown, grace: Duration) async throws {
-        if try guest({ guest in guest.execs.values.contains { $0.deaf && $0.exit == nil } }) { return }
+        let running = try guest { $0.execs.values.filter { $0.exit == nil } }
+        if grace > .zero { note(.stopSignal) }
+        if running.contains(where: { grace > .zero ? $0.deaf : $0.hangs }) { return }
+        try await flush(within: grace)
         switch how {
         case .powerOff:
             continuation.yield(.poweringOff(reason: "host"))
@@ -272,6 +294,21 @@ package final class SimulatedSession: GuestSession {
         case .reboot:
             continuation.yield(.rebooting)
             host.end(name, .rebooted)
+        }
+    }
+
+    package func flush(within limit: Duration) async throws {
+        try host.check("flush")
+        let wasDirty = try guest { guest in
+            defer { guest.isDirty = false }
+            return guest.isDirty
+        }
+        if wasDirty { note(.flush) }
+    }
+
+    private func note(_ step: SimulatedHost.GuestStep) {
+        host.change { state in
+            if let machine = state.processes[name]?.plan.machine { state.guestSteps[machine, default: []].append(step) }
         }
     }
 

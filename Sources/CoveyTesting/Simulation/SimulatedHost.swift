@@ -53,6 +53,7 @@ package final class SimulatedHost: Sendable {
         var pid: Int32 = 1000
         var bootID = "simulated"
         var ledger: [Event] = []
+        var guestSteps: [MachineID: [GuestStep]] = [:]
         var failures: [String: CoveyError] = [:]
         var times: [String: Int] = [:]
         var observers: [UInt64: Observer] = [:]
