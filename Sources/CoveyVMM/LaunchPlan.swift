@@ -88,6 +88,8 @@ package struct LaunchPlan: Hashable, Sendable {
     package var memoryPadding = ByteCount(0)
     /// How many CPUs' worth of time the VMM may use; nil is unlimited.
     package var cpuLimit: Double?
+    /// Whether a guest under KVM sees the processor's virtualization extensions, and so can run VMs of its own.
+    package var nestedVirtualization = false
     /// Whether the guest comes from another VMM: ``MigratingVMM/beginReceiving(_:)``.
     package var awaitsMigration = false
 

@@ -34,6 +34,7 @@ struct BootTemplateKey: Hashable, Sendable {
             memoryFile: node.layout.memoryFile(id, 0), consoleLog: "\(folder)/console.log",
             user: node.instance.bootTemplateUser, slots: own.slots)
         (plan.givesMemoryBack, plan.memoryPadding) = (own.givesMemoryBack, own.memoryPadding)
+        plan.nestedVirtualization = own.nestedVirtualization
         (self.tenant, self.driver, self.plan) = (tenant, driver, plan)
         files = try [own.kernel, own.initramfs].map { try FileVersion($0) }
     }
