@@ -11,6 +11,8 @@ package protocol MachineDuties: AnyObject {
     var initSpeaks: Bool { get }
     /// Sets the wall clock.
     func setClock(_ time: Timestamp) throws(CoveyError)
+    /// Corrects the wall clock gradually. Returns false if it is too far off, and must be set.
+    func slewClock(to time: Timestamp) -> Bool
     /// Keeps everything but the agent from running; idempotent. Errors: ``ErrorCode/deadline``, and then all goes on.
     func hold() throws(CoveyError)
     /// Makes what is random anew, with at most 64 bytes that nobody else has.

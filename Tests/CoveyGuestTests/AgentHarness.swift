@@ -35,6 +35,7 @@ final class RecordedDuties: MachineDuties {
     func rename(as copy: GuestCopy) { record.add("rename \(copy.hostname)") }
     func letGo(sharesMemory: Bool) { record.add(sharesMemory ? "let go, sharing" : "let go") }
     func setClock(_ time: Timestamp) throws(CoveyError) { record.add("clock \(time)") }
+    func slewClock(to time: Timestamp) -> Bool { false }
     func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError) {
         record.add("network \(network.interfaces.map(\.mac)) \(hostname ?? "-")")
     }

@@ -136,6 +136,8 @@ package final class MachineInit: MachineDuties {
         if covey_set_clock(time.milliseconds) != 0 { throw SystemError("clock_settime").coveyError }
     }
 
+    package func slewClock(to time: Timestamp) -> Bool { GuestClock.slew(to: time) }
+
     package func hold() throws(CoveyError) { try programs.hold(besideInit: role == .besideInit) }
 
     package func reseed(_ seed: [UInt8]) {
