@@ -8,7 +8,8 @@ extension AgentServer {
     func powerOffWhenIgnored(patience: Int) {
         loop.after(.seconds(3)) {
             guard self.goingDown == nil else { return }
-            let patience = self.isHeard ? patience - 1 : 2
+            // While the host is attached, output is still on its way to a slow reader.
+            let patience = self.isHeard && self.execs[mainExecID]?.attachment == nil ? patience - 1 : 2
             if patience == 0 { self.mainTaken?() } else { self.powerOffWhenIgnored(patience: patience) }
         }
     }

@@ -10,7 +10,7 @@ package final class AgentServer {
     /// Programs that may run at once.
     package static let mostExecs = 256
     /// Programs that are kept after their end until somebody acknowledges them.
-    package static let mostEnded = 64
+    package static let mostEnded = mostExecs
     /// Bytes that wait to be written before output of programs is held back.
     private static let linkWindow = 128 << 10
     /// Bytes of answers that may wait: a host that asks and never reads is cut off.
@@ -232,7 +232,7 @@ package final class AgentServer {
         case .resize(let id, let size): try find(id).resize(size)
         case .shutdown(let how, let grace):
             loop.post { self.shutDown(how, grace: .milliseconds(Int64(clamping: grace)), reason: "host") }
-        case .setClock(let time): try duties.setClock(time)
+        case .setClock(let time): if !duties.slewClock(to: time) { try duties.setClock(time) }
         case .hold:
             try duties.hold()
             note(held: true)
@@ -432,7 +432,8 @@ package final class AgentServer {
         guard let exit = exec.exit else { return }
         pump()
         tell(.execEnded(id: exec.request.id, exit))
-        let ended = order.filter { execs[$0]?.exit != nil && $0 != mainExecID }
+        // One that is attached still has output or its exit code to deliver.
+        let ended = order.filter { execs[$0]?.exit != nil && execs[$0]?.attachment == nil && $0 != mainExecID }
         if ended.count > AgentServer.mostEnded { forget(ended[0]) }
         if goingDown != nil {
             stopping?.advance()

@@ -29,7 +29,8 @@ package enum GuestOverflow: UInt8, Sendable, CaseIterable {
     case block = 1
     /// The oldest bytes are dropped and counted.
     case dropOldest = 2
-    /// The program waits for a reader that is attached; while none is, the oldest bytes are dropped and counted.
+    /// The program waits for a reader that is attached, and for 40 s without one; then the oldest bytes are dropped and
+    /// counted. Older agents drop at once.
     case blockWhileAttached = 3
 }
 

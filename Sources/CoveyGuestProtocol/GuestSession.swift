@@ -38,7 +38,8 @@ package protocol GuestConnector: Sendable {
 
 /// A session with a guest agent.
 ///
-/// Every request ends within the session's request deadline (``ErrorCode/deadline``). What a guest breaks ends the
+/// A request ends within the session's request deadline (``ErrorCode/deadline``), except that those about one process or
+/// stream wait while the guest makes progress. A start that was sent but not answered is ``ErrorCode/outcomeUnknown``. What a guest breaks ends the
 /// session with ``ErrorCode/corrupt``; a channel that closes ends it with ``ErrorCode/unavailable``. Programs in the
 /// guest go on, and a new session attaches to them again.
 package protocol GuestSession: Sendable {
@@ -72,7 +73,7 @@ package protocol GuestSession: Sendable {
     /// The programs that run, and those that have ended and were not acknowledged.
     func execs() async throws -> [GuestExecInfo]
 
-    /// Forgets a program that has ended, with its output; idempotent. The guest keeps the newest 64 that nobody
+    /// Forgets a program that has ended, with its output; idempotent. The guest keeps the newest 256 that nobody
     /// acknowledges. After the acknowledgement of ``mainExecID`` the machine powers off at once; without one, some
     /// seconds after its end if a host is there, and not before one is.
     /// Errors: ``ErrorCode/conflict`` while it runs.
@@ -89,7 +90,7 @@ package protocol GuestSession: Sendable {
     /// Returns when all earlier writes are on their disks. Only for agents with ``GuestAbilities/flush``.
     func flush(within limit: Duration) async throws
 
-    /// Sets the guest's wall clock.
+    /// Sets the guest's wall clock; a small offset is slewed.
     func setClock(_ time: Timestamp) async throws
 
     /// Returns when the guest has answered.

@@ -241,12 +241,17 @@ import Testing
         }
     }
 
-    @Test("the guest keeps the newest 64 ended programs that nobody acknowledged")
+    @Test(
+        "the guest keeps the newest 256 ended programs that nobody acknowledged, and any whose output is still being read"
+    )
     func ended() async throws {
         try await withAgent { agent in
             let session = try await agent.idle()
-            for number in 0..<70 { _ = try await collect(try await session.run(shell("exit 0", id: "e\(number)"))) }
-            #expect(try await session.execs().map(\.id) == (6..<70).map { "e\($0)" })
+            let slow = try await session.run(shell("head -c 200000 /dev/zero", id: "slow"))
+            while try await session.execs().first?.exit == nil {}
+            for number in 0..<262 { _ = try await collect(try await session.run(shell("exit 0", id: "e\(number)"))) }
+            #expect(try await session.execs().map(\.id) == ["slow"] + (6..<262).map { "e\($0)" })
+            #expect(try await collect(slow).output.count == 200_000)
         }
     }
 

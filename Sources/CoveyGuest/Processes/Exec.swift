@@ -17,10 +17,14 @@ final class Exec {
     private struct Source {
         var descriptor: Int32
         var watched = false
+        /// The bytes still to be read, once the rest is left to background processes.
+        var left: Int?
     }
 
     /// Bytes of input that are held at most.
     static let inputWindow: UInt64 = 64 << 10
+    /// How long ``GuestOverflow/blockWhileAttached`` waits for a host: twice what a client waits for a daemon.
+    private static let hostPatience = Duration.seconds(40)
 
     let request: GuestExecRequest
     private let loop: EventLoop
@@ -34,7 +38,10 @@ final class Exec {
     private var inputEnds = false
     private var processExit: GuestExit?
     private var pidfd: Int32?
-    private var drainWaits = false
+    private var pipes: OutputPipes?
+    private var wasSignalled = false
+    /// Runs while a host is expected to attach.
+    private var hostTimer: EventLoop.Timer?
     /// Whether what comes is dropped.
     private var isDropping = false
 
@@ -51,7 +58,7 @@ final class Exec {
     var onInputDrained: () -> Void = {}
     var onEnd: () -> Void = {}
 
-    private let cleanUp: (() -> Void)?
+    private var cleanUp: (() -> Void)?
     private let oomKills: OOMWatch?
     private let startedAt = ContinuousClock.now
 
@@ -70,9 +77,14 @@ final class Exec {
             sources[.standardOutput] = Source(descriptor: launched.output)
             if let error = launched.error { sources[.standardError] = Source(descriptor: error) }
             inputDescriptor = launched.input
+            if !request.program.terminal, request.overflow != .dropOldest, request.shell == nil {
+                pipes = OutputPipes(
+                    outputs: sources.values.map(\.descriptor), input: launched.input,
+                    namespaceInit: defaults.main(for: request)?.initProcess)
+            }
         } catch {
             exit = error.exit
-            cleanUp?()
+            self.cleanUp.take()?()
         }
     }
 
@@ -82,6 +94,7 @@ final class Exec {
         if let pidfd {
             watch(pidfd, .readable) { [weak self] _ in self?.reap() }
         }
+        awaitHost()
         resumeOutputs()
     }
 
@@ -156,6 +169,7 @@ final class Exec {
     private func attachmentChanged() {
         guard let attachment else {
             hangUp()
+            awaitHost()
             return resumeOutputs()
         }
         for (output, credit) in attachment.credit {
@@ -164,22 +178,28 @@ final class Exec {
         resumeOutputs()
     }
 
+    /// Keeps all output for a daemon that is starting or restarting.
+    private func awaitHost() {
+        guard request.overflow == .blockWhileAttached, exit == nil else { return }
+        if let hostTimer { loop.cancel(hostTimer) }
+        hostTimer = loop.after(Exec.hostPatience) { [weak self] in
+            self?.hostTimer = nil
+            self?.resumeOutputs()
+        }
+    }
+
     private func room(_ output: GuestOutput) -> Int {
         let blocks =
             switch request.overflow {
             case .block: true
             case .dropOldest: false
-            case .blockWhileAttached: attachment != nil
+            case .blockWhileAttached: attachment != nil || hostTimer != nil
             }
         guard blocks, !isDropping else { return OutputRing.capacity }
         return rings[output]?.room(acknowledged: acknowledged[output] ?? 0) ?? 0
     }
 
     private func resumeOutputs() {
-        if drainWaits {
-            drainWaits = false
-            awaitDrain()
-        }
         for (output, source) in sources where !source.watched && room(output) > 0 {
             sources[output]?.watched = true
             watch(source.descriptor, .readable) { [weak self] _ in self?.readOutput(output) }
@@ -200,12 +220,14 @@ final class Exec {
             return false
         }
         do throws(SystemError) {
-            guard let bytes = try readSome(source.descriptor, limit: min(room, 32768)) else { return false }
+            let limit = min(room, source.left ?? .max, 32768)
+            guard let bytes = try readSome(source.descriptor, limit: limit) else { return false }
             if bytes.isEmpty {
                 closeOutput(output)
                 return false
             }
             if !isDropping { rings[output]?.append(bytes) }
+            if let left = source.left { leave(output, after: left - bytes.count) }
             return true
         } catch {
             // The master of a terminal whose other side is closed answers EIO.
@@ -334,12 +356,15 @@ final class Exec {
     /// Sends a signal to the process group.
     func signal(_ number: Int32) throws(SystemError) {
         guard let pid, processExit == nil else { return }
+        wasSignalled = true
         if kill(-pid, number) != 0 && errno != ESRCH { throw SystemError("kill", "exec \(request.id)") }
     }
 
     /// Sends a signal to the process alone.
     func signalProcess(_ number: Int32) {
-        if let pid, processExit == nil { _ = kill(pid, number) }
+        guard let pid, processExit == nil else { return }
+        wasSignalled = true
+        _ = kill(pid, number)
     }
 
     /// Ends an ssh server whose client has gone, and tells its sessions; what was put aside (nohup) goes on.
@@ -376,7 +401,8 @@ final class Exec {
             close(pidfd)
         }
         pidfd = nil
-        cleanUp?()
+        // The clean-up ends a PID namespace, and with it the processes that still carry output.
+        if pipes?.namespaceInit == nil || pipes?.writers().isEmpty == true { cleanUp.take()?() }
         closeInputDescriptor()
         onInputDrained()
         for output in GuestOutput.allCases {
@@ -385,36 +411,57 @@ final class Exec {
         }
         onOutput()
         finishIfDone()
-        if exit == nil { awaitDrain() }
+        let grace = pipes == nil || wasSignalled ? OutputDrain.interval : OutputDrain.grace
+        if exit == nil { awaitDrain(OutputDrain(grace: grace), from: written.values.reduce(0, +)) }
     }
 
     private func finishIfDone() {
         guard exit == nil, let processExit, sources.isEmpty else { return }
         exit = processExit
+        cleanUp.take()?()
         onEnd()
     }
 
-    /// A grandchild may hold an output open for ever: what has come by then counts. An output that waits for its
-    /// reader is not cut off.
-    private func awaitDrain() {
-        loop.after(.milliseconds(250)) { [weak self] in
-            guard let self, self.exit == nil else { return }
-            for (output, source) in self.sources where source.watched {
-                if self.readSomeOutput(output) {
-                    self.onOutput()
-                    continue
-                }
-                if self.sources[output]?.watched == true { self.closeOutput(output) }
+    /// Other processes may hold the outputs open for ever. `start` is the amount of output at the command's exit.
+    private func awaitDrain(_ drain: OutputDrain, from start: UInt64) {
+        loop.after(OutputDrain.interval) { [weak self] in
+            guard let self, exit == nil else { return }
+            let writers = pipes?.writers() ?? []
+            if writers.isEmpty { cleanUp.take()?() }
+            var drain = drain
+            let seen = OutputDrain.Observation(
+                isBlocked: sources.values.contains { !$0.watched },
+                written: max(written.values.reduce(0, +), start) - start,
+                unread: pipes?.unreadByFilters(among: writers))
+            switch drain.check(seen) {
+            case .wait: return awaitDrain(drain, from: start)
+            case .finish: break
+            case .abandon(let unread):
+                let rest = unread > 0 ? "stopped reading it with \(unread) bytes left" : "is still running"
+                let note = "covey: the output may be incomplete: a child process that filters it \(rest)\n"
+                let fitting = Array(note.utf8.prefix(room(.standardError)))
+                if !fitting.isEmpty { rings[.standardError]?.append(fitting) }
+                if unread > 0, processExit == .exited(0) { processExit = .exited(125) }
             }
-            self.finishIfDone()
-            guard self.exit == nil else { return }
-            if self.sources.values.contains(where: \.watched) { self.awaitDrain() } else { self.drainWaits = true }
+            for (output, source) in sources { leave(output, after: OutputPipes.unread(source.descriptor)) }
+            onOutput()
+            finishIfDone()
         }
+    }
+
+    /// Leaves an output to background processes, after `count` more bytes.
+    private func leave(_ output: GuestOutput, after count: Int) {
+        sources[output]?.left = count
+        guard count == 0 else { return }
+        guard pipes != nil, let source = sources.removeValue(forKey: output) else { return closeOutput(output) }
+        loop.remove(source.descriptor)
+        OutputPipes.discard(source.descriptor, on: loop)
     }
 
     /// Lets go of every descriptor.
     func close() {
         for output in GuestOutput.allCases { closeOutput(output) }
+        if let hostTimer { loop.cancel(hostTimer) }
         closeInputDescriptor()
         if let pidfd {
             loop.remove(pidfd)

@@ -11,7 +11,8 @@ final class MainProcess {
     static let initArgument = "--namespace-init"
 
     private let noInit: Bool
-    private var initProcess: Int32?
+    /// The minimal init; nil without one.
+    private(set) var initProcess: Int32?
 
     /// A pidfd of the namespace's first process, for execs to join; nil without a namespace.
     private(set) var namespace: Int32?
