@@ -68,19 +68,26 @@ extension CoveyClient {
         var message = Covey_V1_ExecRequest()
         message.start = start
         let first = message
+        let progress = Mutex((isSent: false, isAnswered: false))
         let relay = Relay(source: source, output: output)
-        return try await once {
-            try await machines.exec(options: streamOptions) { writer in
-                try await writer.write(first)
-                if detach { return }
-                try await relay.feed { input in
-                    var message = Covey_V1_ExecRequest()
-                    message.input = Covey_V1_ExecInput(input)
-                    try await writer.write(message)
+        do {
+            return try await once {
+                try await machines.exec(options: streamOptions) { writer in
+                    try await writer.write(first)
+                    progress.withLock { $0.isSent = true }
+                    if detach { return }
+                    try await relay.feed { input in
+                        var message = Covey_V1_ExecRequest()
+                        message.input = Covey_V1_ExecInput(input)
+                        try await writer.write(message)
+                    }
+                } onResponse: { response in
+                    try await relay.receive(response, endless: !detach) { progress.withLock { $0.isAnswered = true } }
                 }
-            } onResponse: { response in
-                try await relay.receive(response, endless: !detach)
             }
+        } catch let lost as CoveyError where lost.code == .unavailable && lost.retryable {
+            // The daemon, or the VM's node, may have gone between the start and its response.
+            throw progress.withLock { $0.isSent && !$0.isAnswered } ? CoveyError.mayHaveStarted(lost) : lost
         }
     }
 
@@ -242,10 +249,11 @@ struct Relay: Sendable {
     }
 
     func receive(
-        _ response: StreamingClientResponse<Covey_V1_ExecResponse>, endless: Bool
+        _ response: StreamingClientResponse<Covey_V1_ExecResponse>, endless: Bool, onMessage: () -> Void = {}
     ) async throws -> ExecExit? {
         defer { end.finish() }
         for try await message in response.messages {
+            onMessage()
             let piece = try ExecOutput(message)
             try await output(piece)
             if case .exited(let exit) = piece { return exit }

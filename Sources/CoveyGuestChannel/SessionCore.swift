@@ -12,6 +12,10 @@ final class SessionCore: Sendable {
         var replies: [UInt64: CheckedContinuation<GuestReply, any Error>] = [:]
         var attaching: [UInt64: UInt32] = [:]
         var cancelled: Set<UInt64> = []
+        /// The requests that start a command, and were sent but not answered.
+        var starting: Set<UInt64> = []
+        /// How many reads have brought bytes.
+        var reads: UInt64 = 0
         var streams: [UInt32: ExecStream] = [:]
         var outgoing: [[UInt8]] = []
         var queued = 0
@@ -25,16 +29,20 @@ final class SessionCore: Sendable {
     private static let mostQueued = 32 << 20
     /// Requests that may wait for their answers.
     private static let mostRequests = 4096
+    /// Request deadlines that a patient request waits for a silent guest, and for one that makes progress.
+    private static let (silentPeriods, mostPeriods) = (6, 90)
 
     let events = EventQueue()
     private let stream: ByteStream
     private let requestDeadline: Duration
+    private let clock: any Clock<Duration>
     private let state: Mutex<State>
     private let wake: AsyncStream<Void>
     private let wakeUp: AsyncStream<Void>.Continuation
 
-    init(stream: ByteStream, requestDeadline: Duration) {
+    init(stream: ByteStream, requestDeadline: Duration, clock: any Clock<Duration>) {
         self.stream = stream
+        self.clock = clock
         self.requestDeadline = requestDeadline
         state = Mutex(State(session: HostSideSession(session: .random(in: 1 ... .max))))
         (wake, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
@@ -144,7 +152,10 @@ final class SessionCore: Sendable {
     }
 
     private func receive(_ bytes: [UInt8]) throws(FrameFault) {
-        state.withLock { $0.session.receive(bytes) }
+        state.withLock { state in
+            state.reads += 1
+            state.session.receive(bytes)
+        }
         while let input = try nextInput() { try handle(input) }
     }
 
@@ -179,6 +190,7 @@ final class SessionCore: Sendable {
 
     private func settle(_ reply: GuestReply) {
         let waiting = state.withLock { state in
+            state.starting.remove(reply.number)
             let channel = state.attaching.removeValue(forKey: reply.number)
             let waiting = state.replies.removeValue(forKey: reply.number)
             guard let channel else { return waiting }
@@ -204,8 +216,35 @@ final class SessionCore: Sendable {
 
     /// Asks the guest for something. Errors: the guest's, ``ErrorCode/deadline``, how the session ended.
     func perform(_ request: GuestRequest, within limit: Duration? = nil) async throws -> GuestReply {
-        try await withDeadline(limit ?? requestDeadline, "waiting for the guest's response") {
+        let what = "waiting for the guest's response"
+        if limit == nil, request.isPatient {
+            return try await patiently(what, starts: request.startsCommand) { _ in (request, nil) }
+        }
+        return try await withDeadline(limit ?? requestDeadline, what, clock: clock) {
             try await self.ask { _ in (request, nil) }
+        }
+    }
+
+    /// Waits for as long as the guest sends anything: it serves requests in order, so this one is in its queue.
+    private func patiently(
+        _ what: String, starts: Bool, _ make: @escaping @Sendable (inout HostSideSession) -> (GuestRequest, ExecStream?)
+    ) async throws -> GuestReply {
+        let before = state.withLock { $0.reads }
+        return try await withThrowingTaskGroup(of: GuestReply.self) { group in
+            group.addTask { try await self.ask(make) }
+            group.addTask { [self] in
+                var (reads, silent, waited) = (before, 0, 0)
+                while silent < SessionCore.silentPeriods, waited < SessionCore.mostPeriods {
+                    try await clock.sleep(for: requestDeadline)
+                    let now = state.withLock { $0.reads }
+                    (reads, silent, waited) = (now, now == reads ? silent + 1 : 0, waited + 1)
+                }
+                let late = CoveyError(.deadline, "\(what) did not finish within \((requestDeadline * waited).text)")
+                throw starts ? CoveyError.mayHaveStarted(late) : late
+            }
+            defer { group.cancelAll() }
+            guard let reply = try await group.next() else { throw CancellationError() }
+            return reply
         }
     }
 
@@ -215,12 +254,11 @@ final class SessionCore: Sendable {
         _ request: @escaping @Sendable (GuestAttachment) -> GuestRequest
     ) async throws -> ExecStream {
         let stream = ExecStream(id: id, core: self, acknowledgement: acknowledgement, window: window)
-        _ = try await withDeadline(requestDeadline, "attaching to exec \(id)") {
-            try await self.ask { session in
-                let channel = session.newChannel()
-                stream.channel.withLock { $0 = channel }
-                return (request(GuestAttachment(channel: channel, window: stream.window, from: from)), stream)
-            }
+        let starts = request(GuestAttachment(channel: 0, window: 0)).startsCommand
+        _ = try await patiently("\(starts ? "starting" : "attaching to") exec \(id)", starts: starts) { session in
+            let channel = session.newChannel()
+            stream.channel.withLock { $0 = channel }
+            return (request(GuestAttachment(channel: channel, window: stream.window, from: from)), stream)
         }
         return stream
     }
@@ -228,7 +266,7 @@ final class SessionCore: Sendable {
     private func ask(
         _ make: @escaping @Sendable (inout HostSideSession) -> (GuestRequest, ExecStream?)
     ) async throws -> GuestReply {
-        let (number, bytes) = try state.withLock { state -> (UInt64, [UInt8]) in
+        let (number, bytes, starts) = try state.withLock { state -> (UInt64, [UInt8], Bool) in
             if let ended = state.ended { throw ended }
             guard state.queued < SessionCore.mostQueued, state.replies.count < SessionCore.mostRequests else {
                 throw CoveyError(.unavailable, "the guest is not accepting requests", remedy: "restart the VM")
@@ -240,7 +278,7 @@ final class SessionCore: Sendable {
                 state.streams[channel] = stream
                 state.attaching[number] = channel
             }
-            return (number, bytes)
+            return (number, bytes, request.startsCommand)
         }
         return try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { continuation in
@@ -251,6 +289,7 @@ final class SessionCore: Sendable {
                         return CancellationError()
                     }
                     state.replies[number] = continuation
+                    if starts { state.starting.insert(number) }
                     queue(bytes, &state)
                     return nil
                 }
@@ -301,8 +340,25 @@ final class SessionCore: Sendable {
         for task in state.tasks { task.cancel() }
         state.helloWaiting?.resume(throwing: why)
         state.listening?.resume()
-        for waiting in state.replies.values { waiting.resume(throwing: why) }
+        for (number, waiting) in state.replies {
+            waiting.resume(throwing: state.starting.contains(number) ? CoveyError.mayHaveStarted(why) : why)
+        }
         for stream in state.streams.values { stream.finish(.failure(why)) }
         _ = events.add(.ended(error), last: true)
+    }
+}
+
+extension GuestRequest {
+    /// Whether it starts a command that outlives the session.
+    fileprivate var startsCommand: Bool {
+        if case .start(let request, _) = self { request.shell == nil } else { false }
+    }
+
+    /// Whether it concerns one process. A VM's worker waits for none of these, so they can queue in a busy guest.
+    fileprivate var isPatient: Bool {
+        if case .start = self { return true }
+        if case .signal = self { return true }
+        if case .resize = self { return true }
+        return false
     }
 }

@@ -53,8 +53,10 @@ package struct UnixGuestConnector: GuestConnector {
     }
 
     /// Opens a session over a stream that is connected, and waits for the hello. Cancelling gives the stream up.
-    package static func open(_ stream: ByteStream, requestDeadline: Duration) async throws -> any GuestSession {
-        let core = SessionCore(stream: stream, requestDeadline: requestDeadline)
+    package static func open(
+        _ stream: ByteStream, requestDeadline: Duration, clock: any Clock<Duration> = ContinuousClock()
+    ) async throws -> any GuestSession {
+        let core = SessionCore(stream: stream, requestDeadline: requestDeadline, clock: clock)
         core.start()
         do {
             let hello = try await core.hello()

@@ -56,6 +56,8 @@ package enum ExecOutput: Hashable, Sendable {
 package struct ExecRecord: Hashable, Codable, Sendable {
     /// The id of the machine's own program.
     package static let main = "main"
+    /// How many records of finished execs a VM keeps.
+    package static let mostKept = 100
 
     /// Its id, unique within the machine.
     package var id: String
@@ -84,6 +86,24 @@ package struct ExecRecord: Hashable, Codable, Sendable {
         self.startedAt = startedAt
         self.user = user
         self.terminal = terminal
+    }
+}
+
+extension CoveyError {
+    /// The VM has no record of an exec.
+    package static func execNotFound(_ exec: String, in machine: String) -> CoveyError {
+        notFound(
+            "exec", exec,
+            remedy: "a VM keeps its newest \(ExecRecord.mostKept) finished execs; list them: covey exec ls \(machine)")
+    }
+
+    /// A request to start a command was sent, and `cause` kept its response from arriving.
+    package static func mayHaveStarted(_ cause: CoveyError) -> CoveyError {
+        var error = CoveyError(
+            .outcomeUnknown, "the command may have started, or may still start",
+            remedy: "check before you run it again: covey exec ls VM", retryable: false)
+        error.causes = [cause.message] + cause.causes
+        return error
     }
 }
 

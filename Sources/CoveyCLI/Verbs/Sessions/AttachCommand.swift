@@ -73,7 +73,7 @@ extension CoveyClient {
         if let record = all.first(where: { $0.id == text }) { return record }
         let fitting = all.filter { $0.id.hasPrefix(text) || $0.id.hasSuffix(text) }
         guard let record = fitting.first else {
-            throw CoveyError.notFound("exec", text, remedy: "covey exec ls \(machine) lists them")
+            throw CoveyError.execNotFound(text, in: machine)
         }
         guard fitting.count == 1 else {
             throw CoveyError(
