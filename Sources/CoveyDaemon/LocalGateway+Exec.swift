@@ -11,6 +11,13 @@ extension LocalGateway {
     ) async throws {
         try await check(node, machine)
         let id = machine.metadata.id
+        try await agent.holding(id, exec: command.id) { try await run(command, in: id, input: input, output: output) }
+    }
+
+    private func run(
+        _ command: ExecCommand, in id: MachineID, input: ExecInputs,
+        output: @escaping @Sendable (ExecOutput) async throws -> Void
+    ) async throws {
         let size = command.size.map { guestSize($0) } ?? GuestTerminalSize()
         let request = GuestExecRequest(
             id: command.id, program: command.program, terminalSize: size,
@@ -24,7 +31,7 @@ extension LocalGateway {
             try await output(.started(command.id))
             if command.detach { return }
             try await agent.visits.during(id) {
-                try await relay(channel, input: input, hangUp: hangsUp, skip: (0, 0), output: output)
+                try await relay(channel, input: input, hangUp: hangsUp, skip: (0, 0), isStrict: true, output: output)
             }
         } catch {
             // A client without input attaches again if the guest was unreachable for a moment.
@@ -70,8 +77,11 @@ extension LocalGateway {
             }
             return item
         }
+        let isStrict = command.recent == nil && (command.stdoutOffset != nil || command.stderrOffset != nil)
         try await agent.visits.during(machine.metadata.id) {
-            try await relay(channel, input: ordered, hangUp: false, skip: skip, caughtUp: caughtUp, output: output)
+            try await relay(
+                channel, input: ordered, hangUp: false, skip: skip, isStrict: isStrict, caughtUp: caughtUp,
+                output: output)
         }
     }
 
@@ -105,9 +115,10 @@ extension LocalGateway {
     /// - Parameters:
     ///   - hangUp: Whether the program gets SIGHUP if the input stops without ``ExecInput/end``.
     ///   - skip: Bytes of standard output and standard error that the caller has.
+    ///   - isStrict: Whether the caller wants every byte after `skip`, and gets an error instead of the exit code if not.
     ///   - caughtUp: The offsets at which ``ExecOutput/caughtUp`` is sent; nil sends none.
     private func relay(
-        _ channel: ExecChannel, input: ExecInputs, hangUp: Bool, skip: (Int64, Int64),
+        _ channel: ExecChannel, input: ExecInputs, hangUp: Bool, skip: (Int64, Int64), isStrict: Bool,
         caughtUp: (Int64, Int64)? = nil,
         output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws {
@@ -125,9 +136,12 @@ extension LocalGateway {
                     try await output(.caughtUp)
                 }
                 var done: (Int64, Int64) = (0, 0)
+                var gaps = OutputGaps(output: skip.0, error: skip.1)
                 try await catchUp(done)
                 while let entries = try await follower.next() {
                     for entry in entries {
+                        gaps.note(entry)
+                        if isStrict, case .exit(let code) = entry.content { try gaps.checkComplete(exitCode: code) }
                         if case .exit = entry.content, behind != nil { try await output(.caughtUp) }
                         try await tell(entry, skip, output)
                         switch entry.content {

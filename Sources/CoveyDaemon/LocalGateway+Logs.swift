@@ -32,9 +32,12 @@ extension LocalGateway {
         var channel = try await agent.channel(id, exec)
         var follower = channel.follow(attached: false)
         var tail = query.tail.map { LogTail(lines: $0) }
+        var gaps = OutputGaps()
         func tell(_ entries: [JournalEntry]) async throws {
-            for entry in entries where query.since.map({ entry.time >= $0 }) ?? true {
-                guard let chunk = LogChunk(entry) else { continue }
+            for entry in entries {
+                gaps.note(entry)
+                if tail == nil { try gaps.checkNoneSkipped() } else { gaps = OutputGaps() }
+                guard query.since.map({ entry.time >= $0 }) ?? true, let chunk = LogChunk(entry) else { continue }
                 if tail != nil { tail?.append(chunk) } else { try await output(chunk) }
             }
         }
@@ -47,6 +50,7 @@ extension LocalGateway {
                 // There was none.
             }
         }
+        gaps = OutputGaps()
         var isOver = false
         while let entries = try await follower.available() {
             try await tell(entries)
@@ -66,6 +70,7 @@ extension LocalGateway {
             } while try await agent.channel(id, exec) === channel
             channel = try await agent.channel(id, exec)
             follower = channel.follow(attached: false)
+            gaps = OutputGaps()
         }
     }
 

@@ -9,6 +9,8 @@ internal import Synchronization
 package final class ExecChannel: Sendable {
     /// How far an attached client may lag behind before the program has to wait; less than the journal keeps.
     private static let slack: Int64 = 8 << 20
+    /// After a daemon restart the recording gets only so far ahead before it waits, once, for clients to come back.
+    private static let (resumedSlack, resumedPause) = (Int64(2 << 20), Duration.seconds(5))
 
     private struct State {
         var stream: (any GuestExecStream)?
@@ -16,6 +18,8 @@ package final class ExecChannel: Sendable {
         var failure: CoveyError?
         var begun = false
         var isLost = false
+        var isFlushing = false
+        /// The end of the journal, and how far each attached follower has read, as sums of both streams' offsets.
         var recorded: Int64 = 0
         var attached: [UInt64: Int64] = [:]
         var followers: Set<UInt64> = []
@@ -57,12 +61,16 @@ package final class ExecChannel: Sendable {
         state.withLock { state in
             state.stream = stream
             state.begun = true
+            state.isFlushing = false
+            state.recorded = offsets.output + offsets.error
             // A recorder is cancelled when its run ends, and must not undo what the cleanup has reported since.
             if !Task.isCancelled { state.failure = nil }
         }
         progress.notify()
         defer { state.withLock { $0.stream = nil } }
         var ends: [GuestOutput: Int64] = [.standardOutput: offsets.output, .standardError: offsets.error]
+        var pauseAt =
+            attached == nil && session.hello.configured ? offsets.output + offsets.error + Self.resumedSlack : nil
         while let output = try await stream.next() {
             switch output {
             case .bytes(let which, let offset, let bytes):
@@ -73,6 +81,14 @@ package final class ExecChannel: Sendable {
                     case .standardError: .error(bytes)
                     }
                 try await append(content, offset: Int64(offset))
+                let total = ends.values.reduce(0, +)
+                state.withLock { $0.recorded = total }
+                if let limit = pauseAt, total > limit {
+                    pauseAt = nil
+                    if state.withLock({ $0.attached.isEmpty && !$0.isFlushing }) {
+                        try await clock.sleep(Self.resumedPause)
+                    }
+                }
                 try await waitForFollowers()
             case .dropped(let which, let count):
                 try await append(.lost(Int64(count)), offset: ends[which] ?? 0)
@@ -87,6 +103,12 @@ package final class ExecChannel: Sendable {
             }
         }
         throw CoveyError(.unavailable, "the guest closed exec \(id) without an exit code")
+    }
+
+    /// Records the rest without waiting for slow followers, because the guest is gone.
+    func flush() {
+        state.withLock { $0.isFlushing = true }
+        consumption.notify()
     }
 
     /// Records an end that the guest could not tell any more.
@@ -169,7 +191,7 @@ package final class ExecChannel: Sendable {
         let id = state.withLock { state in
             state.nextFollower += 1
             state.followers.insert(state.nextFollower)
-            if attached { state.attached[state.nextFollower] = state.recorded }
+            if attached { state.attached[state.nextFollower] = 0 }
             return state.nextFollower
         }
         return ExecFollower(channel: self, id: id, changes: progress.subscribe())
@@ -179,9 +201,9 @@ package final class ExecChannel: Sendable {
         try await pool.run { [journal] in try journal.read(from: position) }
     }
 
-    fileprivate func consumed(_ follower: UInt64, bytes: Int64) {
+    fileprivate func consumed(_ follower: UInt64, through offsets: Journal.Offsets) {
         state.withLock { state in
-            if let old = state.attached[follower] { state.attached[follower] = min(old + bytes, state.recorded) }
+            if state.attached[follower] != nil { state.attached[follower] = offsets.output + offsets.error }
         }
         consumption.notify()
     }
@@ -225,7 +247,6 @@ package final class ExecChannel: Sendable {
                 try await clock.sleep(.seconds(1))
             }
         }
-        state.withLock { $0.recorded += entry.size }
         progress.notify()
     }
 
@@ -238,16 +259,8 @@ package final class ExecChannel: Sendable {
     }
 
     private var isAhead: Bool {
-        state.withLock { state in state.attached.values.contains { state.recorded - $0 > ExecChannel.slack } }
-    }
-}
-
-extension JournalEntry {
-    /// The bytes that count for flow control.
-    fileprivate var size: Int64 {
-        switch content {
-        case .output(let bytes), .error(let bytes): Int64(bytes.count)
-        case .lost, .exit: 0
+        state.withLock { state in
+            !state.isFlushing && state.attached.values.contains { state.recorded - $0 > ExecChannel.slack }
         }
     }
 }
@@ -257,7 +270,7 @@ package final class ExecFollower: Sendable {
     private let channel: ExecChannel
     private let id: UInt64
     private let changes: AsyncStream<Void>
-    private let state = Mutex((position: Journal.Position.start, done: false))
+    private let state = Mutex((position: Journal.Position.start, done: false, offsets: Journal.Offsets()))
 
     fileprivate init(channel: ExecChannel, id: UInt64, changes: AsyncStream<Void>) {
         self.channel = channel
@@ -283,9 +296,19 @@ package final class ExecFollower: Sendable {
     package func available() async throws -> [JournalEntry]? {
         let (entries, position) = try await channel.read(state.withLock { $0.position })
         guard !entries.isEmpty else { return nil }
-        let ended = entries.contains { if case .exit = $0.content { true } else { false } }
-        state.withLock { $0 = (position, ended) }
-        channel.consumed(id, bytes: entries.reduce(0) { $0 + $1.size })
+        let offsets = state.withLock { state in
+            state.position = position
+            for entry in entries {
+                switch entry.content {
+                case .output(let bytes): state.offsets.output = entry.offset + Int64(bytes.count)
+                case .error(let bytes): state.offsets.error = entry.offset + Int64(bytes.count)
+                case .lost: break
+                case .exit: state.done = true
+                }
+            }
+            return state.offsets
+        }
+        channel.consumed(id, through: offsets)
         return entries
     }
 }

@@ -14,6 +14,7 @@ package final class ExecChannels: Sendable {
     private let pool: BlockingPool
     private let clock: NodeClock
     private let open = Mutex<[Key: ExecChannel]>([:])
+    private let held = Mutex<[Key: Int]>([:])
 
     init(layout: NodeLayout, pool: BlockingPool, clock: NodeClock) {
         self.layout = layout
@@ -30,6 +31,27 @@ package final class ExecChannels: Sendable {
             let channel = ExecChannel(id: exec, journal: journal, pool: pool, clock: clock)
             open[key] = channel
             return channel
+        }
+    }
+
+    /// Keeps an exec's journal from being pruned while `body` runs.
+    func holding<T>(_ machine: MachineID, _ exec: String, _ body: () async throws -> T) async rethrows -> T {
+        let key = Key(machine: machine, exec: exec)
+        held.withLock { $0[key, default: 0] += 1 }
+        defer { held.withLock { $0[key] = $0[key].flatMap { $0 > 1 ? $0 - 1 : nil } } }
+        return try await body()
+    }
+
+    /// Removes the oldest journals of finished execs beyond ``ExecRecord/mostKept``. Ids sort by their time.
+    func prune(_ execs: [String], of machine: MachineID) async throws {
+        guard execs.count > ExecRecord.mostKept else { return }
+        func isFinished(_ exec: String) -> Bool {
+            let key = Key(machine: machine, exec: exec)
+            guard !exec.hasPrefix(mainExecID), held.withLock({ $0[key] }) == nil else { return false }
+            return open.withLock { $0[key] }.map { $0.exitCode != nil } ?? true
+        }
+        for exec in execs.filter(isFinished).dropLast(ExecRecord.mostKept) where isFinished(exec) {
+            try await remove(machine, exec)
         }
     }
 
@@ -77,7 +99,8 @@ package final class ExecChannels: Sendable {
     func finishAll(_ machine: MachineID, code: Int32, reason: CoveyError? = nil) async throws {
         for channel in channels(machine) where channel.exitCode == nil {
             if channel.hasBegun {
-                try await channel.finish(code)
+                // `code` is the main process's: an exec that was cut off has not succeeded with it.
+                try await channel.finish(channel.id == mainExecID ? code : 137)
             } else {
                 channel.abandon(
                     reason ?? CoveyError(.conflict, "the VM stopped before process \(channel.id) started"))

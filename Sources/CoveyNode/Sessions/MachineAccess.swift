@@ -44,12 +44,13 @@ struct MachineAccess: Sendable {
 
     /// Records an exec that was just started. If its run is already over, it counts as killed.
     func follow(
-        _ exec: String, _ session: any GuestSession, _ stream: any GuestExecStream, generation: Int64
+        _ exec: String, _ session: any GuestSession, _ stream: (any GuestExecStream)?, generation: Int64
     ) async throws -> ExecChannel {
         let channel = channels.channel(vm.id, exec)
         channel.markBegun()
         if let run = vm.run, run.generation == generation {
-            run.record(channel, session, stream: stream)
+            // A later session may have adopted the exec already.
+            if run.recorder(of: exec) == nil { run.record(channel, session, stream: stream) }
         } else {
             try await channel.finish(137)
         }

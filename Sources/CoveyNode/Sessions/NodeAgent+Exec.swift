@@ -8,8 +8,17 @@ extension NodeAgent {
     /// Starts a program in a machine's guest and returns its channel.
     ///
     /// Errors: ``ErrorCode/conflict`` where the machine does not run, ``ErrorCode/deadline`` where its guest does not
-    /// answer.
+    /// answer. The program may have started only after ``ErrorCode/outcomeUnknown`` or a cancellation.
     package func exec(_ machine: MachineID, _ request: GuestExecRequest) async throws -> ExecChannel {
+        try await holding(machine, exec: request.id) { try await start(request, in: machine) }
+    }
+
+    /// Keeps an exec's recording while `body` runs, however many other execs finish meanwhile.
+    package func holding<T>(_ machine: MachineID, exec: String, _ body: () async throws -> T) async rethrows -> T {
+        try await channels.holding(machine, exec, body)
+    }
+
+    private func start(_ request: GuestExecRequest, in machine: MachineID) async throws -> ExecChannel {
         let worker = try await runningWorker(machine)
         let (session, generation) = try await worker.session(within: .seconds(60))
         // A repeat of the same request finds its program recorded already.
@@ -23,27 +32,18 @@ extension NodeAgent {
             try journal.describe(subject)
             return try listFolder(logs)
         }
-        try await prune(recorded, of: machine)
+        try await channels.prune(recorded.filter { $0.hasPrefix("exec-") }.map { String($0.dropFirst(5)) }, of: machine)
         var request = request
         request.program.environment.merge(worker.vm.run?.environment ?? [:]) { own, _ in own }
-        let stream = try await session.run(request)
+        let stream: any GuestExecStream
+        do { stream = try await session.run(request) } catch let error as CoveyError where error.code == .outcomeUnknown
+        {
+            // If it does start, it is listed and recorded like any other.
+            _ = try await worker.follow(request.id, session, nil, generation: generation)
+            throw error
+        }
         return try await worker.follow(request.id, session, stream, generation: generation)
     }
-
-    /// Removes the oldest of these recordings of programs that have ended, beyond the newest hundred.
-    private func prune(_ names: [String], of machine: MachineID) async throws {
-        guard names.count > NodeAgent.mostRecordings else { return }
-        let execs = names.filter { $0.hasPrefix("exec-") && !$0.hasPrefix("exec-\(mainExecID)") }.map {
-            String($0.dropFirst(5))
-        }
-        for exec in execs.dropLast(NodeAgent.mostRecordings) {
-            let open = channels.channels(machine).first { $0.id == exec }
-            if open == nil || open?.exitCode != nil { try await channels.remove(machine, exec) }
-        }
-    }
-
-    /// Recordings that a machine keeps, besides that of its own program; their ids sort by their time.
-    private static let mostRecordings = 100
 
     /// The channel of a program that runs, or ran and was recorded. Errors: ``ErrorCode/notFound``.
     package func channel(_ machine: MachineID, _ exec: String) async throws -> ExecChannel {
@@ -53,7 +53,7 @@ extension NodeAgent {
         let record = try await repositories.machines.get(machine)
         let isMain = exec == mainExecID && record.spec.program != nil
         guard isRecorded || isMain else {
-            throw CoveyError.notFound("exec", exec, remedy: "list them: covey exec ls \(record.metadata.name)")
+            throw CoveyError.execNotFound(exec, in: record.metadata.name)
         }
         return channels.channel(machine, exec)
     }

@@ -253,6 +253,7 @@ package final class SimulatedSession: GuestSession {
     package func attach(
         _ id: String, from: [GuestOutput: UInt64], acknowledgement: GuestAcknowledgement
     ) async throws -> any GuestExecStream {
+        try host.check("attach")
         guard try guest({ $0.execs[id] != nil }) else { throw CoveyError.notFound("exec", id) }
         return SimulatedStream(host, name, id, from: Int(from[.standardOutput] ?? 0))
     }

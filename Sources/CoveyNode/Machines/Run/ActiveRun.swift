@@ -124,33 +124,71 @@ final class ActiveRun: Sendable {
         shared.withLock { shared in
             guard stream == nil || shared.recorders[exec] == nil else { return }
             shared.recorders[exec]?.cancel()
-            shared.recorders[exec] = Task<Int32?, Never> { [mailbox, generation, logger] in
-                do {
-                    let code = try await channel.record(session, stream)
-                    mailbox.post(Envelope(ExecRecorded(exec: exec, code: code), run: generation))
-                    return code
-                } catch {
-                    logger.debug("recording interrupted", metadata: ["exec": "\(exec)", "error": "\(error)"])
-                    return nil
-                }
+            shared.recorders[exec] = Task<Int32?, Never> {
+                guard let code = await self.keepRecording(channel, session, stream) else { return nil }
+                self.post(ExecRecorded(exec: exec, code: code))
+                return code
             }
         }
     }
 
+    /// Attaches again after every failure, for as long as the session lasts. The next session starts its own recorders.
+    private func keepRecording(
+        _ channel: ExecChannel, _ session: any GuestSession, _ first: (any GuestExecStream)?
+    ) async -> Int32? {
+        let backoff = Backoff(first: .milliseconds(100), ceiling: .seconds(30))
+        var (stream, failures) = (first, 0)
+        while true {
+            do { return try await channel.record(session, stream.take()) } catch {
+                let metadata: Logger.Metadata = ["exec": "\(channel.id)", "error": "\(error)"]
+                guard !Task.isCancelled, await session.isOpen() else {
+                    logger.debug("recording interrupted", metadata: metadata)
+                    return nil
+                }
+                if (error as? CoveyError)?.code == .notFound {
+                    logger.warning("the guest does not know a recorded process", metadata: metadata)
+                    return await giveUp(channel)
+                }
+                logger.warning("recording failed; retrying", metadata: metadata)
+            }
+            failures += 1
+            do { try await clock.sleep(backoff.delay(attempt: failures)) } catch { return nil }
+        }
+    }
+
+    /// Ends the journal of an exec that the guest never started or has forgotten, so that no client waits for it.
+    private func giveUp(_ channel: ExecChannel) async -> Int32? {
+        guard channel.id != mainExecID else { return nil }
+        do { try await channel.lose("the guest agent has no record of this process", code: 125) } catch {
+            logger.warning("cannot end a journal", metadata: ["exec": "\(channel.id)", "error": "\(error)"])
+        }
+        return nil
+    }
+
     /// The task that records an exec. It returns the exit code, or nil if it was interrupted.
     func recorder(of exec: String) -> Task<Int32?, Never>? { shared.withLock { $0.recorders[exec] } }
+
+    var recorders: [Task<Int32?, Never>] { shared.withLock { Array($0.recorders.values) } }
 
     func removeRecorder(of exec: String) { shared.withLock { $0.recorders[exec] = nil } }
 
     /// Releases everything except the VMM.
     func release() async {
         let tasks = shared.withLock { $0.tasks.sorted { $0.key < $1.key }.map(\.value) }
-        let recorders = shared.withLock { Array($0.recorders.values) }
+        let recorders = recorders
         for task in tasks { task.cancel() }
         for recorder in recorders { recorder.cancel() }
         await session?.close()
         for task in tasks { await task.value }
         for recorder in recorders { _ = await recorder.value }
         shared.withLock { $0.memory = nil }
+    }
+}
+
+extension GuestSession {
+    /// False once the session has ended; a guest that is only slow still has one.
+    fileprivate func isOpen() async -> Bool {
+        do { try await ping() } catch { return (error as? CoveyError)?.code == .deadline }
+        return true
     }
 }

@@ -113,11 +113,16 @@ final class RunCleanup {
     private func drainOutput(_ run: ActiveRun) async {
         // A save stops reading from the session.
         run.session?.listen(true)
-        guard let main = run.recorder(of: mainExecID) else { return }
+        for channel in channels.channels(vm.id) { channel.flush() }
+        let (main, all) = (run.recorder(of: mainExecID), run.recorders)
+        guard !all.isEmpty else { return }
         do {
             // The recorder's own message would arrive after the run is gone.
-            let code = try await withDeadline(.seconds(2), "recording the last output") { await main.value }
+            let code = try await withDeadline(.seconds(5), "recording the last output") { await main?.value }
             if let code { run.note(.mainExited(code)) }
+            try await withDeadline(.seconds(2), "recording the last output of execs") {
+                for recorder in all { _ = await recorder.value }
+            }
         } catch {
             vm.logger.debug("the last output was not recorded", metadata: ["error": "\(error)"])
         }

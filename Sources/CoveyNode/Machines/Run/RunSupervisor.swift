@@ -238,8 +238,13 @@ final class RunSupervisor {
         try await setup.awaitNetworking(of: machine)
         let workload = try await setup.workload(of: machine, hello.abilities)
         run.note(.awaits(workload.readiness))
+        // This precedes the writes to the store: after one of them fails, the session stays in use.
+        func recordMain() {
+            if case .program = workload.purpose { run.record(channels.channel(vm.id, mainExecID), session) }
+        }
         if hello.configured {
             try await setup.resume(session, run, machine)
+            recordMain()
             // A guest that has just become a copy has dropped the execs of its source.
             if !machine.status.needsIdentity || !unfinished.isEmpty {
                 try await adoptExecs(session, run, unfinished: unfinished)
@@ -248,9 +253,9 @@ final class RunSupervisor {
             try vm.faults.reach("guest.reconnected")
         } else {
             try await setup.configure(session, run, machine, workload)
+            recordMain()
         }
         if machine.status.needsIdentity { try await vm.store.updateStatus { $0.needsIdentity = false } }
-        if case .program = workload.purpose { run.record(channels.channel(vm.id, mainExecID), session) }
         guard hello.configured else { return }
         try await vm.clearCondition("GuestReachable", current: machine)
         try await repeatShutdown(session, run)
@@ -295,8 +300,11 @@ final class RunSupervisor {
             try await vm.store.updateStatus { $0.exitCode = recorded.code }
             try vm.faults.reach("run.programEnded")
         }
-        do { try await run.session?.acknowledge(recorded.exec) } catch {
-            vm.logger.debug("exec not acknowledged", metadata: ["exec": "\(recorded.exec)", "error": "\(error)"])
+        // In the background: a busy guest must not keep the worker from a stop or a deletion.
+        run.spawn { [session = run.session, logger = vm.logger] in
+            do { try await session?.acknowledge(recorded.exec) } catch {
+                logger.debug("exec not acknowledged", metadata: ["exec": "\(recorded.exec)", "error": "\(error)"])
+            }
         }
     }
 }

@@ -1,0 +1,81 @@
+import CoveyModel
+import CoveySystem
+import Glibc
+import Testing
+
+@Suite("Success means that all output has arrived", .tags(.machine), .serialized, .sharedHost)
+struct CompleteOutputTests {
+    @Test("output through a child process arrives for exec, run and tasks, and a background process lives on")
+    func throughChild() async throws {
+        let host = try await TestHost.current()
+        let script = "exec > >(sleep 3; cat); echo last"
+        try await host.succeed("vm", "create", "--name", "filter", "busybox")
+        #expect(try await host.succeed("exec", "filter", "sh", "-c", script).text == "last\n")
+        try await host.succeed("exec", "filter", "sh", "-c", "while echo x; do echo >>/tmp/n; sleep 0.2; done &")
+        try await host.succeed(
+            "exec", "filter", "sh", "-c", "rm /tmp/n; until [ 0$(cat /tmp/n | wc -l) -ge 3 ]; do sleep 0.2; done")
+        try await host.succeed("rm", "-f", "filter")
+        // Another user's command runs in a PID namespace of its own.
+        let run = try await host.succeed("run", "--rm", "--user", "nobody", "busybox", "sh", "-c", script)
+        #expect(run.text == "last\n")
+        #expect(try await host.succeed("task", "run", "busybox", "sh", "-c", script).text == "last\n")
+    }
+
+    @Test("concurrent execs on a throttled VM each run once, and return their own exit code")
+    func throttled() async throws {
+        let host = try await TestHost.current()
+        let count = Soak.count(30, soak: 200)
+        try await host.succeed("vm", "create", "--name", "slow", "busybox")
+        let vmm = try #require(try await host.ready("slow").status.pid)
+        // No time at all for longer than a request's deadline, and then a twentieth or a quarter of a core.
+        #expect(kill(vmm, SIGSTOP) == 0)
+        let throttle = Task {
+            defer { _ = kill(vmm, SIGCONT) }
+            try await Task.sleep(for: .seconds(13))
+            while kill(vmm, SIGCONT) == 0 {
+                try await Task.sleep(for: .milliseconds(25))
+                _ = kill(vmm, SIGSTOP)
+                try await Task.sleep(for: .milliseconds(Soak.count(75, soak: 475)))
+            }
+        }
+        defer { throttle.cancel() }
+        // One shell starts the clients: the test's own threads would limit how many run at once.
+        let script = #"""
+            for i in $(seq $3); do
+                (said=$(COVEY_HOST=$2 "$1" exec slow sh -c "echo $i >>/dev/shm/ran; echo out$i; exit $((i % 100))" 2>&1)
+                echo "$i $? $said") &
+            done
+            wait
+            """#
+        let outcome = try await runProgram(
+            "/bin/sh", ["-c", script, "sh", host.programs.covey, host.socket, "\(count)"], limit: .seconds(900))
+        throttle.cancel()
+        _ = await throttle.result
+        #expect(outcome.lines.sorted() == (1...count).map { "\($0) \($0 % 100) out\($0)" }.sorted())
+        let ran = try await host.succeed("exec", "slow", "cat", "/dev/shm/ran").lines
+        #expect(ran.compactMap { Int($0) }.sorted() == Array(1...count))
+    }
+}
+
+@Suite("Output while the daemon is down", .tags(.machine), .host(templates: false))
+struct OutageOutputTests {
+    @Test("run loses no output during a daemon restart")
+    func restart() async throws {
+        let host = try await TestHost.current()
+        let script = "echo up; sleep 4; echo writing >/dev/console; seq 200000; exit 3"
+        async let client = host.run("run", "--name", "whole", "busybox", "sh", "-c", script, limit: .seconds(400))
+        try await eventually("the command runs", within: .seconds(120)) {
+            try await host.run("logs", "whole").text.hasPrefix("up\n")
+        }
+        let console = "\(host.root)/vms/\(try await host.inspect("whole").id)/logs/console.log"
+        try await host.killDaemon()
+        try await eventually("the command writes") { try readText(console).contains("writing") }
+        try await Task.sleep(for: .seconds(2))
+        try await host.start()
+        let whole = try await client
+        #expect(whole.code == 3 && whole.error.isEmpty, "\(whole.code) \(whole.error)")
+        let isComplete = whole.lines == ["up"] + (1...200_000).map { "\($0)" }
+        #expect(isComplete, "\(whole.lines.count) lines")
+        try await host.succeed("rm", "-f", "whole")
+    }
+}
