@@ -47,9 +47,9 @@ struct CloudHypervisorAPI: Sendable {
         try Self.decode(InfoAnswer.self, try await send("GET", "vm.info", within: limit))
     }
 
-    /// What has passed through each device, by its name.
-    func counters() async throws -> [String: [String: Int64]] {
-        try Self.decode([String: [String: Int64]].self, try await send("GET", "vm.counters"))
+    /// What has passed through each device, by its name. A disk that was never written has latencies of 2^64 - 1.
+    func counters() async throws -> [String: [String: UInt64]] {
+        try Self.decode([String: [String: UInt64]].self, try await send("GET", "vm.counters"))
     }
 
     func create(_ configuration: VMConfiguration) async throws { try await put("vm.create", configuration) }

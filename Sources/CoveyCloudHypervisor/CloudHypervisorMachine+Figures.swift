@@ -18,10 +18,10 @@ extension CloudHypervisorMachine: MeasuredVMM {
 extension [DiskFigures] {
     /// Reads the counters of disks among those of all devices, in the order of the disks. The description leaves their
     /// names open. Source: Cloud Hypervisor, virtio-devices/src/block.rs (`counters`).
-    init(_ counters: [String: [String: Int64]]) {
+    init(_ counters: [String: [String: UInt64]]) {
         self = counters.compactMap { device, numbers in
             guard let index = VMConfiguration.index(of: device) else { return nil }
-            func number(_ name: String) -> UInt64 { UInt64(clamping: numbers[name] ?? 0) }
+            func number(_ name: String) -> UInt64 { numbers[name] ?? 0 }
             return DiskFigures(
                 index: index, readBytes: number("read_bytes"), readOperations: number("read_ops"),
                 writtenBytes: number("write_bytes"), writeOperations: number("write_ops"))

@@ -23,8 +23,10 @@ package struct HostCheck: Hashable, Sendable {
         case unusable(String, remedy: String)
     }
 
-    /// The oldest version that is accepted.
-    static let oldest = [52, 0]
+    /// The oldest version that is accepted: it has `image_type` and `backing_files`, and 50.0 brought `nested`.
+    static let oldest = [51, 0]
+    /// Before it, `nested: false` has no effect on AMD. Source: Cloud Hypervisor, pull request 7783.
+    private static let oldestOnAMD = [52, 0]
     /// The program's name.
     static let name = "cloud-hypervisor"
 
@@ -34,9 +36,12 @@ package struct HostCheck: Hashable, Sendable {
     package var program: Program
     /// What became of trying the device.
     package var kvm: KVM
+    /// Whether the CPU's virtualization extension is SVM.
+    package var isAMD: Bool
 
     /// Collects facts.
-    package init(machine: String, program: Program, kvm: KVM) {
+    package init(machine: String, program: Program, kvm: KVM, isAMD: Bool = false) {
+        self.isAMD = isAMD
         self.machine = machine
         self.program = program
         self.kvm = kvm
@@ -80,19 +85,24 @@ package struct HostCheck: Hashable, Sendable {
                 reason: "this host is \(machine); VMs require \(Architecture.amd64.rawValue)",
                 remedy: "use an \(Architecture.amd64.rawValue) host")
         }
-        let install = "install \(Self.oldest.map(String.init).joined(separator: ".")) or later in PATH"
+        let oldest = isAMD ? Self.oldestOnAMD : Self.oldest
+        let install = "install \(oldest.map(String.init).joined(separator: ".")) or later in PATH"
         switch program {
         case .missing: return Obstacle(reason: "\(Self.name) is not installed", remedy: install)
         case .broken(let text): return Obstacle(reason: "\(Self.name) does not respond: \(text)", remedy: install)
         case .version(let version):
             if Self.isOld(version) { return Obstacle(reason: "\(Self.name) \(version) is too old", remedy: install) }
+            if Self.isOld(version, than: oldest) {
+                return Obstacle(
+                    reason: "\(Self.name) \(version) cannot turn off nested virtualization on AMD", remedy: install)
+            }
         }
         if case .unusable(let reason, let remedy) = kvm { return Obstacle(reason: reason, remedy: remedy) }
         return nil
     }
 
     /// Whether a version is older than what is accepted.
-    static func isOld(_ version: String) -> Bool {
+    static func isOld(_ version: String, than oldest: [Int] = oldest) -> Bool {
         version.split(separator: ".").map { Int($0) ?? 0 }.lexicographicallyPrecedes(oldest)
     }
 }
@@ -100,7 +110,8 @@ package struct HostCheck: Hashable, Sendable {
 extension HostCheck {
     /// Looks at this host as the caller. `binary` nil searches `PATH`. Blocks for some tenths of a second.
     package static func read(binary: String? = nil) -> HostCheck {
-        HostCheck(machine: hardware, program: ask(find(binary)), kvm: probe())
+        let isAMD = flags((try? readText("/proc/cpuinfo")) ?? "").contains("svm")
+        return HostCheck(machine: hardware, program: ask(find(binary)), kvm: probe(), isAMD: isAMD)
     }
 
     /// A path that can be run: the given one, or the first in `PATH`; nil where there is none.
@@ -135,7 +146,8 @@ extension HostCheck {
     static func probe(_ path: String = "/dev/kvm", cpuinfo: String = "/proc/cpuinfo") -> KVM {
         let firmware = "enable virtualisation in the firmware, or nested virtualisation if this host is a VM"
         var hasFlag = false
-        do throws(SystemError) { hasFlag = Self.hasFlag(try readText(cpuinfo)) } catch {}
+        do throws(SystemError) { hasFlag = flags(try readText(cpuinfo)).contains { $0 == "vmx" || $0 == "svm" } } catch
+        {}
         do throws(SystemError) {
             let device = try openFile(path, .readWrite)
             guard hasFlag else {
@@ -162,9 +174,9 @@ extension HostCheck {
         }
     }
 
-    private static func hasFlag(_ cpuinfo: String) -> Bool {
-        guard let line = cpuinfo.split(separator: "\n").first(where: { $0.hasPrefix("flags") }) else { return false }
-        return line.split { $0 == " " || $0 == "\t" || $0 == ":" }.contains { $0 == "vmx" || $0 == "svm" }
+    private static func flags(_ cpuinfo: String) -> [Substring] {
+        guard let line = cpuinfo.split(separator: "\n").first(where: { $0.hasPrefix("flags") }) else { return [] }
+        return line.split { $0 == " " || $0 == "\t" || $0 == ":" }
     }
 
     private static var hardware: String {

@@ -15,8 +15,10 @@ struct VMConfiguration: Codable, Hashable, Sendable {
     struct CPUs: Codable, Hashable, Sendable {
         var bootCPUs: Int
         var mostCPUs: Int
+        var nested: Bool
 
         enum CodingKeys: String, CodingKey {
+            case nested
             case bootCPUs = "boot_vcpus"
             case mostCPUs = "max_vcpus"
         }

@@ -39,7 +39,7 @@ extension VMConfiguration {
     init(_ plan: LaunchPlan) {
         let numbers = DescriptorNumbers(plan)
         let folder = DescriptorNumbers.path(DescriptorNumbers.folder)
-        cpus = CPUs(bootCPUs: plan.cpus, mostCPUs: plan.cpus)
+        cpus = CPUs(bootCPUs: plan.cpus, mostCPUs: plan.cpus, nested: plan.nestedVirtualization)
         memory = Memory(size: plan.memory.bytes, shared: true)
         payload = Payload(
             kernel: DescriptorNumbers.path(DescriptorNumbers.kernel),

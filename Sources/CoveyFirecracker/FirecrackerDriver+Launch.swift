@@ -100,13 +100,14 @@ extension FirecrackerDriver {
             var handle = plan.firecrackerHandle(version: "", process: process.identity)
             let api = FirecrackerAPI(socket: handle.controlSocket, reactor: reactor)
             let version = try await ready(api, watch)
-            guard let known = FirecrackerVersion(version), known >= .oldest else {
+            guard let known = FirecrackerVersion(version), known.defect == nil else {
                 throw CoveyError(
-                    .unsupported, "Firecracker \(version) is too old", remedy: "install \(FirecrackerVersion.oldest)")
+                    .unsupported, "Firecracker \(version) \(FirecrackerVersion(version)?.defect ?? "is not a version")",
+                    remedy: "install the latest release")
             }
             handle.vmmVersion = known.description
             if plan.state == nil {
-                for request in FirecrackerRequest.configuration(plan, places) {
+                for request in FirecrackerRequest.configuration(plan, places, known) {
                     try await api.send(request, within: deadlines.request)
                 }
             } else {

@@ -86,11 +86,8 @@ package struct FirecrackerFacts: Hashable, Sendable {
         case .missing: return Obstacle(reason: "firecracker is not installed", remedy: install)
         case .broken(let why): return Obstacle(reason: "firecracker does not respond: \(why)", remedy: install)
         case .answers(let text):
-            guard let version = FirecrackerVersion(text), version >= .oldest else {
-                return Obstacle(
-                    reason:
-                        "firecracker \(text) is too old: versions before \(FirecrackerVersion.oldest) lose "
-                        + "vsock after a resume and use another snapshot format", remedy: install)
+            if let defect = FirecrackerVersion(text).map(\.defect) ?? "is not a version" {
+                return Obstacle(reason: "firecracker \(text) \(defect)", remedy: install)
             }
         }
         return device

@@ -57,6 +57,12 @@ package final class FirecrackerMachine: SavingVMM {
     package func pause() async throws {
         guard !isToStart.withLock({ $0 }) else { return }
         guard try await api.state(within: deadlines.request) == .running else { return }
+        guard FirecrackerVersion(handle.vmmVersion)?.canPause != false else {
+            throw CoveyError(
+                .unsupported,
+                "Firecracker \(handle.vmmVersion) cannot pause or suspend a VM: it loses the guest channel",
+                remedy: "install Firecracker 1.16.2 or later, and restart the VM")
+        }
         try await api.send(.pause, within: deadlines.request)
         sink.yield(.paused)
     }

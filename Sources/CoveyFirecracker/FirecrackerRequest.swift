@@ -24,14 +24,28 @@ struct FirecrackerRequest: Hashable, Sendable {
     // MARK: Before the start
 
     /// What makes a machine of a plan, in order; ``start`` is not among it.
-    static func configuration(_ plan: LaunchPlan, _ places: FirecrackerPlaces) -> [FirecrackerRequest] {
+    static func configuration(_ plan: LaunchPlan, _ places: FirecrackerPlaces, _ version: FirecrackerVersion)
+        -> [FirecrackerRequest]
+    {
         let needed: [FirecrackerRequest] =
             [machine(plan), kernel(plan, places)]
             + plan.disks.indices.map { drive(plan, $0, places) }
-            + plan.interfaces.enumerated().map { interface($1, $0) }
+            + plan.interfaces.enumerated().map { interface($1, $0, version) }
             + [vsock(places), FirecrackerRequest("PUT", "/entropy", [:])]
-        return needed + balloon(plan)
+        return needed + (version.reportsFreePages ? balloon(plan) : []) + (plan.nestedVirtualization ? [] : [noNesting])
     }
+
+    /// Hides VMX (CPUID 1, ECX bit 5) and SVM (CPUID 0x80000001, ECX bit 2). Saved memory keeps the result.
+    private static let noNesting: FirecrackerRequest = {
+        let leaves = [("0x1", 5), ("0x80000001", 2)].map { leaf, bit -> JSONValue in
+            let bitmap = "0b" + String(repeating: "x", count: 31 - bit) + "0" + String(repeating: "x", count: bit)
+            let modifier = JSONValue.object(["register": "ecx", "bitmap": .string(bitmap)])
+            return .object([
+                "leaf": .string(leaf), "subleaf": "0x0", "flags": .integer(0), "modifiers": .array([modifier]),
+            ])
+        }
+        return FirecrackerRequest("PUT", "/cpu-config", ["cpuid_modifiers": .array(leaves)])
+    }()
 
     /// How many devices a machine cannot do without: its disks and interfaces, the channel and the source of entropy.
     static func neededDevices(_ plan: LaunchPlan) -> Int { plan.disks.count + plan.interfaces.count + 2 }
@@ -92,13 +106,15 @@ struct FirecrackerRequest: Hashable, Sendable {
     /// An interface's name in the API.
     static func interfaceID(_ index: Int) -> String { "net\(index)" }
 
-    private static func interface(_ plan: InterfacePlan, _ index: Int) -> FirecrackerRequest {
-        FirecrackerRequest(
-            "PUT", "/network-interfaces/\(interfaceID(index))",
-            [
-                "iface_id": .string(interfaceID(index)), "host_dev_name": .string(plan.tap),
-                "guest_mac": .string(plan.mac.description), "mtu": .integer(Int64(plan.mtu)),
-            ])
+    private static func interface(_ plan: InterfacePlan, _ index: Int, _ version: FirecrackerVersion)
+        -> FirecrackerRequest
+    {
+        var body: [String: JSONValue] = [
+            "iface_id": .string(interfaceID(index)), "host_dev_name": .string(plan.tap),
+            "guest_mac": .string(plan.mac.description),
+        ]
+        if version.advertisesMTU { body["mtu"] = .integer(Int64(plan.mtu)) }
+        return FirecrackerRequest("PUT", "/network-interfaces/\(interfaceID(index))", body)
     }
 
     private static func vsock(_ places: FirecrackerPlaces) -> FirecrackerRequest {

@@ -1,8 +1,7 @@
 /// A version of Firecracker, as numbers.
 struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertible {
-    /// The oldest that machines are given to: 1.16.0 and 1.16.1 lose the vsock device after a resume, and 1.16.2
-    /// changed the format of snapshots. Source: Firecracker, CHANGELOG.md.
-    static let oldest = FirecrackerVersion(numbers: [1, 16, 2])
+    /// The oldest that is accepted: it has PVH boot and `network_overrides`.
+    static let oldest = FirecrackerVersion(numbers: [1, 12, 0])
 
     /// Major, minor, patch.
     var numbers: [Int]
@@ -20,6 +19,21 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
     }
 
     private init(numbers: [Int]) { self.numbers = numbers }
+
+    /// Why this version cannot run VMs; nil if it can.
+    var defect: String? {
+        if self < .oldest { return "is too old" }
+        return numbers == [1, 16, 0] ? "cannot open the files that it is passed; 1.16.1 can" : nil
+    }
+
+    /// Whether the balloon has `free_page_reporting`.
+    var reportsFreePages: Bool { self >= FirecrackerVersion(numbers: [1, 14, 0]) }
+
+    /// Whether an interface has `mtu`. The guest agent sets the MTU in any case.
+    var advertisesMTU: Bool { self >= FirecrackerVersion(numbers: [1, 16, 0]) }
+
+    /// False where vsock hangs after a resume. Source: Firecracker, pull request 6100.
+    var canPause: Bool { numbers != [1, 16, 1] }
 
     static func < (left: Self, right: Self) -> Bool { left.numbers.lexicographicallyPrecedes(right.numbers) }
 

@@ -22,8 +22,8 @@ struct HostCheckTests {
     func version(text: String, version: String?) { #expect(HostCheck.version(text) == version) }
 
     @Test(
-        "versions below 52.0 are too old",
-        arguments: [("51.9", true), ("9.0", true), ("52.0", false), ("100.0", false)])
+        "versions below 51.0 are too old",
+        arguments: [("50.9", true), ("9.0", true), ("51.0", false), ("100.0", false)])
     func old(version: String, isOld: Bool) {
         #expect(HostCheck.isOld(version) == isOld)
         #expect(Self.check(.version(version)).driverFacts.available == !isOld)
@@ -32,9 +32,13 @@ struct HostCheckTests {
     @Test("where it cannot run, the facts say why and what to do")
     func reasons() throws {
         let cases: [(HostCheck, String)] = [
-            (Self.check(.missing), "cloud-hypervisor is not installed; install 52.0 or later in PATH"),
-            (Self.check(.version("51.0")), "cloud-hypervisor 51.0 is too old; install 52.0 or later in PATH"),
-            (Self.check(.broken("x")), "cloud-hypervisor does not respond: x; install 52.0 or later in PATH"),
+            (Self.check(.missing), "cloud-hypervisor is not installed; install 51.0 or later in PATH"),
+            (Self.check(.version("50.0")), "cloud-hypervisor 50.0 is too old; install 51.0 or later in PATH"),
+            (
+                HostCheck(machine: "x86_64", program: .version("51.1"), kvm: .usable(group: nil), isAMD: true),
+                "cloud-hypervisor 51.1 cannot turn off nested virtualization on AMD; install 52.0 or later in PATH"
+            ),
+            (Self.check(.broken("x")), "cloud-hypervisor does not respond: x; install 51.0 or later in PATH"),
             (
                 Self.check(.version("53.0"), .unusable("/dev/kvm does not exist", remedy: "modprobe kvm_intel")),
                 "/dev/kvm does not exist; modprobe kvm_intel"

@@ -24,12 +24,23 @@ struct LaunchTests {
         }
     }
 
+    @Test("a plan can allow nested virtualization")
+    func nesting() async throws {
+        try await Rig.with { rig in
+            var plan = try rig.plan()
+            plan.nestedVirtualization = true
+            #expect(VMConfiguration(plan).cpus.nested)
+        }
+    }
+
     @Test("the configuration has what the plan says")
     func configuration() async throws {
         try await Rig.with { rig in
             let (_, vmm) = try await rig.launch(try rig.plan())
             let config = vmm.config
-            #expect(config["cpus"] == .object(["boot_vcpus": .integer(2), "max_vcpus": .integer(2)]))
+            #expect(
+                config["cpus"]
+                    == .object(["boot_vcpus": .integer(2), "max_vcpus": .integer(2), "nested": .bool(false)]))
             #expect(config["memory"] == .object(["size": .integer(256 << 20), "shared": .bool(true)]))
             #expect(config["payload"]?["cmdline"]?.text == "quiet panic=-1 console=ttyS0 covey.x=1")
             let disks = try #require(config["disks"]?.elements)

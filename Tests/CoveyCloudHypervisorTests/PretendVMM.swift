@@ -134,7 +134,8 @@ final class PretendVMM: Sendable {
             }
             let names = ["read_bytes", "write_bytes", "read_ops", "write_ops"]
             let numbers = names.enumerated().map { ($1, JSONValue.integer(Int64($0 + 1))) }
-            let disk = JSONValue.object(Dictionary(uniqueKeysWithValues: numbers))
+            let unused = [("write_latency_min", JSONValue.large(.max))]
+            let disk = JSONValue.object(Dictionary(uniqueKeysWithValues: numbers + unused))
             return (
                 200,
                 .object(["disk1": disk, "disk0": disk, "place2": disk, "net0": .object(["rx_bytes": .integer(9)])])

@@ -12,7 +12,7 @@ struct FirecrackerFactsTests {
 
     @Test("with KVM and a version that is new enough it can, on KVM alone")
     func usable() throws {
-        for version in ["1.16.2", "1.16.10", "1.17.0", "2.0.0"] {
+        for version in ["1.12.0", "1.15.1", "1.16.1", "1.16.2", "1.16.10", "1.17.0", "2.0.0"] {
             var facts = good
             facts.program = .answers(version: version)
             #expect(facts.driverFacts.available)
@@ -38,7 +38,8 @@ struct FirecrackerFactsTests {
         }
         expect("not installed") { $0.program = .missing }
         expect("does not respond: it fell") { $0.program = .broken("it fell") }
-        expect("1.16.1 is too old") { $0.program = .answers(version: "1.16.1") }
+        expect("1.11.0 is too old") { $0.program = .answers(version: "1.11.0") }
+        expect("1.16.0 cannot open") { $0.program = .answers(version: "1.16.0") }
         expect("1.9.0 is too old") { $0.program = .answers(version: "1.9.0") }
         expect("/dev/kvm does not exist") { $0.kvm = .absent }
         expect("no permission to open") { $0.kvm = .forbidden }

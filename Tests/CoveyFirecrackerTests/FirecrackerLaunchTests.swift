@@ -16,7 +16,7 @@ struct FirecrackerLaunchTests {
             let machine = try await run.launch()
             let configured = [
                 "PUT /machine-config", "PUT /boot-source", "PUT /drives/disk0", "PUT /drives/disk1",
-                "PUT /network-interfaces/net0", "PUT /vsock", "PUT /entropy", "PUT /balloon",
+                "PUT /network-interfaces/net0", "PUT /vsock", "PUT /entropy", "PUT /balloon", "PUT /cpu-config",
             ]
             #expect(run.asked == configured)
             #expect(machine.handle.driver == .firecracker)
@@ -186,7 +186,7 @@ struct FirecrackerLaunchTests {
         "a request that is refused ends the launch with Firecracker's reason, and nothing is left",
         arguments: [
             "GET /version", "PUT /machine-config", "PUT /boot-source", "PUT /drives/{drive_id}",
-            "PUT /network-interfaces/{iface_id}", "PUT /vsock", "PUT /entropy", "PUT /balloon",
+            "PUT /network-interfaces/{iface_id}", "PUT /vsock", "PUT /entropy", "PUT /balloon", "PUT /cpu-config",
         ])
     func failingMidway(request: String) async throws {
         try await PlayedRun.with { run in
@@ -222,13 +222,46 @@ struct FirecrackerLaunchTests {
         }
     }
 
-    @Test("a version before 1.16.2 that answers is not used, and nothing is left")
+    @Test(
+        "newer fields are sent only to versions that have them, and 1.16.1 is not paused",
+        arguments: [("1.12.0", false, false), ("1.14.0", true, false), ("1.16.1", true, true)])
+    func versions(version: String, hasBalloon: Bool, hasMTU: Bool) async throws {
+        try await PlayedRun.with { run in
+            run.supervisor.prepare { $0.setVersion(version) }
+            let machine = try await run.launch()
+            #expect(run.asked.contains("PUT /balloon") == hasBalloon)
+            #expect((run.body("/network-interfaces/{iface_id}")?["mtu"] != nil) == hasMTU)
+            try await machine.resume()
+            guard version == "1.16.1" else { return try await machine.pause() }
+            _ = await expectError(.unsupported) { try await machine.pause() }
+            #expect(!run.asked.contains("PATCH /vm"))
+        }
+    }
+
+    @Test("VMX and SVM are hidden unless the plan allows nested virtualization", arguments: [false, true])
+    func nesting(isAllowed: Bool) async throws {
+        try await PlayedRun.with { run in
+            run.plan.nestedVirtualization = isAllowed
+            _ = try await run.launch()
+            func leaf(_ leaf: JSONValue, _ bitmap: JSONValue) -> JSONValue {
+                let modifier: JSONValue = ["register": "ecx", "bitmap": bitmap]
+                return ["leaf": leaf, "subleaf": "0x0", "flags": .integer(0), "modifiers": .array([modifier])]
+            }
+            let hidden = JSONValue.array([
+                leaf("0x1", "0bxxxxxxxxxxxxxxxxxxxxxxxxxx0xxxxx"),
+                leaf("0x80000001", "0bxxxxxxxxxxxxxxxxxxxxxxxxxxxxx0xx"),
+            ])
+            #expect(run.body("/cpu-config")?["cpuid_modifiers"] == (isAllowed ? nil : hidden))
+        }
+    }
+
+    @Test("a version before 1.12 that answers is not used, and nothing is left")
     func oldVersion() async throws {
         try await PlayedRun.with { run in
-            run.supervisor.prepare { $0.setVersion("1.16.1") }
+            run.supervisor.prepare { $0.setVersion("1.11.0") }
             let copy = run
             let error = await expectError(.unsupported) { _ = try await copy.launch() }
-            #expect(error?.message.contains("1.16.1") == true)
+            #expect(error?.message.contains("1.11.0") == true)
             try await run.expectNothingLeft()
         }
     }

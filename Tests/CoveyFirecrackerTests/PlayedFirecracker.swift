@@ -96,7 +96,7 @@ final class PlayedFirecracker: Sendable {
             guard request.parameters["iface_id"] == request.body?["iface_id"]?.text else {
                 return Self.fault("The id from the path does not match the id from the body!")
             }
-        case "PUT /vsock", "PUT /entropy", "PUT /balloon": break
+        case "PUT /vsock", "PUT /entropy", "PUT /balloon", "PUT /cpu-config": break
         case "PUT /actions":
             guard request.body?["action_type"] == "InstanceStart" else { return Self.before }
             guard memory.configured.contains("PUT /boot-source") else {
@@ -111,7 +111,7 @@ final class PlayedFirecracker: Sendable {
         case _: return Self.before
         }
         memory.configured.insert(name)
-        if name != "PUT /machine-config" && name != "PUT /boot-source" {
+        if !["PUT /machine-config", "PUT /boot-source", "PUT /cpu-config"].contains(name) {
             memory.devices.insert(request.parameters.values.first ?? name)
         }
         return Self.done

@@ -67,6 +67,7 @@ package struct APITable: Sendable {
         case .null where type == "-", .string where type == "string", .bool where type == "boolean": return
         case .string(let word) where type.first == "(" && inner.split(separator: "|").contains(word[...]): return
         case .integer(let number) where type == "integer" || Self.range(type)?.contains(number) == true: return
+        case .large where type == "integer": return
         case .array(let items) where type.first == "[":
             for (index, item) in items.enumerated() { try check(item, is: inner, at: "\(place)[\(index)]") }
         case .object(let members) where type.first == "{":
