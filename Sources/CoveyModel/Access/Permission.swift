@@ -16,7 +16,7 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
         case hostBuild = "host-build"
         /// Imported guest memory, which can run code in the VMM.
         case hostMemory = "host-memory"
-        /// VMs that have a directory of the host.
+        /// VMs and tasks that have a directory of the host.
         case hostShare = "host-share"
 
         /// What a tenant runs.
@@ -24,8 +24,11 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
             .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .operation, .event,
         ]
 
+        /// Whether it reaches beyond a tenant.
+        package var isHost: Bool { rawValue.hasPrefix("host-") }
+
         /// The verbs that it has.
-        package var verbs: [Verb] { rawValue.hasPrefix("host-") ? [.use] : self == .metrics ? [.read] : Verb.allCases }
+        package var verbs: [Verb] { isHost ? [.use] : self == .metrics ? [.read] : Verb.allCases }
     }
 
     /// What is done.

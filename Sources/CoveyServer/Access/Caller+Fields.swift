@@ -3,16 +3,23 @@ internal import CoveyStore
 
 /// The permissions that a call needs for what its request says, beyond those of its method.
 extension Caller {
-    func check(_ request: MachineRequest, in tenant: Tenant) throws(CoveyError) {
-        try check(ports: request.ports, volumes: request.volumes, networks: request.networks, in: tenant)
-        if let driver = request.driver, driver != .qemu {
-            try require(
-                Permission(.hostDriver, .use), in: tenant, for: "driver \(driver.rawValue)", remedy: "omit --driver")
+    func check(creating spec: MachineSpec, in tenant: Tenant) throws(CoveyError) {
+        for needed in spec.creationPermissions {
+            try require(needed.permission, in: tenant, for: needed.option, remedy: needed.remedy)
         }
     }
 
+    func check(_ request: MachineRequest, in tenant: Tenant) throws(CoveyError) {
+        var spec = MachineSpec(request, cpus: 1, memory: ByteCount(0), accel: .auto)
+        // No permission lets a remote caller share a directory; MachineResolution says so.
+        spec.shares = []
+        try check(creating: spec, in: tenant)
+    }
+
     func check(_ change: MachineChange, in tenant: Tenant) throws(CoveyError) {
-        try check(ports: change.publish, volumes: change.attach, networks: change.networks, in: tenant)
+        var added = MachineSpec(image: "")
+        (added.ports, added.volumes, added.networks) = (change.publish, change.attach, change.networks ?? [])
+        try check(creating: added, in: tenant)
         if !change.detach.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "detaching a volume") }
         if change.life.expiry != nil { try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry") }
     }
@@ -55,36 +62,9 @@ extension Caller {
             }
         try require(permission, in: tenant, for: "cancelling this operation")
     }
-
-    private func check(
-        ports: [PublishedPort], volumes: [VolumeMount], networks: [NetworkAttachment]?, in tenant: Tenant
-    ) throws(CoveyError) {
-        let free = Permission.tenantPorts
-        if let port = ports.first(where: { !free.contains($0.hostPort) }) {
-            try require(
-                Permission(.hostPort, .use), in: tenant, for: "host port \(port.hostPort)",
-                remedy: "publish a port from \(free.lowerBound) to \(free.upperBound)")
-        }
-        if !volumes.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "attaching a volume") }
-        if networks?.contains(where: { $0.network != Networks.defaultName }) == true {
-            try require(Permission(.network, .use), in: tenant, for: "joining a network")
-        }
-    }
 }
 
 extension ServiceContext {
-    /// A VM by the names in a request. A call that uses a VM also uses the directories that it shares.
-    func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
-        let tenant = try Tenant(named: tenant)
-        let machine = try await repositories.machines.get(tenant, name)
-        if !machine.spec.shares.isEmpty, MethodRule.current?.permissions.contains(Permission(.vm, .use)) == true {
-            try Caller.acting.require(
-                Permission(.hostShare, .use), in: tenant, for: "a VM with a directory of the host")
-        }
-        return machine
-    }
-
     /// The addresses that the caller may have the daemon connect to; nil is all.
     func reach(in tenant: Tenant) async throws -> AddressPolicy? {
         guard !Caller.acting.may(Permission(.hostNetwork, .use), in: tenant) else { return nil }

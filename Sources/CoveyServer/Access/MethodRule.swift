@@ -61,6 +61,9 @@ package struct MethodRule: Hashable, Sendable {
         return rule
     }
 
+    /// Whether the call changes what a workload runs or reads its output, as opposed to its metadata or lifecycle.
+    var usesWorkload: Bool { permissions.contains { $0.verb == .use || $0 == Permission(.vm, .create) } }
+
     var `class`: Class { permissions.first?.verb == .use ? .sessions : isAudited ? .writes : .reads }
 
     /// Checks what can be checked before a request has been read.

@@ -63,6 +63,7 @@ extension VirtualMachineService {
         let source = try await machine(request.tenant, request.name)
         try Names.checkLabel(request.newName, kind: "vm")
         let clone = MachineClone(of: source)
+        try await context.checkCopy(clone.spec, in: try Tenant(named: request.tenant))
         // Whether the source stands still is checked where the copy is made; a repeat comes when it may run again.
         let made = try await context.repositories.machines.create(
             try Tenant(named: request.tenant), name: request.newName, labels: source.metadata.copiedLabels,

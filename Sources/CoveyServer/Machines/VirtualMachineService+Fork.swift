@@ -11,6 +11,7 @@ extension VirtualMachineService {
             count: request.hasCount ? try Int(wire: request.count, "count") : nil,
             wished: request.hasNewName ? request.newName : nil)
         let source = try await machine(request.tenant, request.name)
+        try await context.checkCopy(MachineClone(of: source).spec, in: try Tenant(named: request.tenant))
         // Whether it can be forked is checked where that is asked for; a repeat comes when it may not be so any more.
         let asked = try await context.repositories.machines.fork(
             source.metadata.id, names, drivers: try await context.forkingDrivers(source),

@@ -15,8 +15,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
     ) async throws -> Covey_V1_Pool {
         try context.validation.check(labels: request.labels)
         let tenant = try Tenant(named: request.tenant)
-        guard !request.snapshot.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
-        let snapshot = try await context.repositories.snapshots.get(tenant, request.snapshot)
+        let snapshot = try await context.snapshotToRun(request.tenant, request.snapshot)
         let spec = try PoolSpec(
             snapshot: snapshot.metadata.id, snapshotName: snapshot.metadata.name,
             size: try Int(wire: request.size, "size"))
@@ -95,6 +94,10 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
 
     private func pool(_ tenant: String, _ name: String) async throws -> Pool {
         guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a pool") }
-        return try await context.repositories.pools.get(try Tenant(named: tenant), name)
+        let pool = try await context.repositories.pools.get(try Tenant(named: tenant), name)
+        if MethodRule.current?.usesWorkload == true {
+            _ = try await ifFound { try await context.snapshotToRun(tenant, "\(pool.spec.snapshot)") }
+        }
+        return pool
     }
 }

@@ -67,7 +67,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         request: Covey_V1_RestoreSnapshotRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let tenant = try Tenant(named: request.tenant)
-        for verb in request.hasNewName ? [Permission.Verb.create] : [.change, .delete] {
+        for verb in request.hasNewName ? [Permission.Verb.create] : [.change, .delete, .use] {
             // Putting a VM back discards what it has written since.
             try Caller.acting.require(Permission(.vm, verb), in: tenant, for: "this restore")
         }
@@ -75,6 +75,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
         let requestID = context.requestID(request.requestID)
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
         if request.hasNewName {
+            try await context.checkCopy(snapshot.spec.content, in: tenant)
             try snapshot.checkUsable()
             var content = try await context.repositories.content(of: snapshot)
             content.startsCold = request.cold
@@ -109,8 +110,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     }
 
     func snapshot(_ tenant: String, _ name: String) async throws -> Snapshot {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
-        return try await context.repositories.snapshots.get(try Tenant(named: tenant), name)
+        try await context.snapshot(tenant, name)
     }
 
     private func mutation(_ snapshot: Snapshot, _ operation: CoveyModel.Operation) -> Covey_V1_SnapshotMutation {

@@ -86,11 +86,6 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
 
     package func retry(request: Covey_V1_ChangeTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task {
         let task = try await task(request.tenant, request.name)
-        if !task.spec.machine.shares.isEmpty {
-            try Caller.acting.require(
-                Permission(.hostShare, .use), in: try Tenant(named: request.tenant),
-                for: "a task with a directory of the host")
-        }
         return Covey_V1_Task(try await tasks.retry(task.metadata.id, requestID: context.requestID(request.requestID)))
     }
 
@@ -116,7 +111,6 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
     }
 
     private func task(_ tenant: String, _ name: String) async throws -> BatchTask {
-        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a task") }
-        return try await tasks.get(try Tenant(named: tenant), name)
+        try await context.task(tenant, name)
     }
 }

@@ -82,6 +82,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
         try Names.checkLabel(request.snapshot, kind: "volume")
         try context.validation.check(labels: request.labels)
         let source = try await volume(request.tenant, request.name)
+        try await context.checkUse(of: source, writes: false, in: try Tenant(named: request.tenant))
         let name = source.metadata.name
         guard !source.spec.deleting, source.status.state == .ready else {
             throw CoveyError(
@@ -100,6 +101,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
     ) async throws -> Covey_V1_VolumeAttachmentResponse {
         let volume = try await volume(request.tenant, request.name)
         let machine = try await context.machine(request.tenant, request.machine)
+        try await context.checkUse(of: volume, writes: !request.readOnly, in: try Tenant(named: request.tenant))
         try context.validation.check(path: request.path, of: volume)
         let mount = VolumeMount(
             volume: volume.metadata.name, path: MachineValidation.plain(request.path), readOnly: request.readOnly)

@@ -97,6 +97,7 @@ extension MachineResolution {
         var found: [VolumeMount] = []
         for mount in mounts {
             let volume = try await context.repositories.volumes.named(mount.volume, tenant)
+            try await context.checkUse(of: volume, writes: !mount.readOnly, in: tenant)
             try context.validation.check(path: mount.path, of: volume)
             if found.contains(where: { $0.volumeID == volume.metadata.id }) {
                 throw MachineValidation.twice(volume.metadata.name)

@@ -1,0 +1,86 @@
+internal import CoveyModel
+internal import CoveyStore
+
+/// Looks up the workloads that a request names, and enforces that permissions follow effects: a call that changes what
+/// a VM or task runs, or reads its output, needs the ``MachineSpec/hostPermissions`` of its spec.
+extension ServiceContext {
+    /// A VM by the names in a request.
+    func machine(_ tenant: String, _ name: String) async throws -> VirtualMachine {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a VM") }
+        let tenant = try Tenant(named: tenant)
+        let machine = try await repositories.machines.get(tenant, name)
+        try checkUse(of: machine.spec, "vm \(machine.metadata.name)", in: tenant)
+        return machine
+    }
+
+    /// A task by the names in a request.
+    func task(_ tenant: String, _ name: String) async throws -> BatchTask {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a task") }
+        let tenant = try Tenant(named: tenant)
+        let task = try await repositories.tasks.get(tenant, name)
+        try checkUse(of: task.spec.machine, "task \(task.metadata.name)", in: tenant)
+        return task
+    }
+
+    /// A snapshot by the names in a request. It holds the disk and memory of its source, and can replace them.
+    func snapshot(_ tenant: String, _ name: String) async throws -> Snapshot {
+        guard !name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a snapshot") }
+        let tenant = try Tenant(named: tenant)
+        let snapshot = try await repositories.snapshots.get(tenant, name)
+        guard isUseRestricted(in: tenant) else { return snapshot }
+        try checkUse(of: snapshot.spec.content, "snapshot \(snapshot.metadata.name)", in: tenant)
+        if let source = try await ifFound({ try await repositories.machines.get(snapshot.spec.machine.machine) }) {
+            try checkUse(of: source.spec, "vm \(source.metadata.name)", in: tenant)
+        }
+        return snapshot
+    }
+
+    /// The same, for a call that creates VMs from it.
+    func snapshotToRun(_ tenant: String, _ name: String) async throws -> Snapshot {
+        let snapshot = try await snapshot(tenant, name)
+        try await checkCopy(snapshot.spec.content, in: try Tenant(named: tenant))
+        return snapshot
+    }
+
+    /// Checks the spec of a VM that is copied from another VM or from a snapshot.
+    func checkCopy(_ spec: MachineSpec, in tenant: Tenant) async throws {
+        try Caller.acting.check(creating: spec, in: tenant)
+        guard isUseRestricted(in: tenant) else { return }
+        for mount in spec.volumes {
+            guard let id = mount.volumeID, let volume = try await ifFound({ try await repositories.volumes.get(id) })
+            else { continue }
+            try await checkUse(of: volume, writes: !mount.readOnly, in: tenant)
+        }
+    }
+
+    /// Writing a volume changes the input of the VMs and tasks that mount it, and reading it reads their output.
+    func checkUse(of volume: Volume, writes: Bool, in tenant: Tenant) async throws {
+        guard isUseRestricted(in: tenant) else { return }
+        let id = volume.metadata.id
+        var users = try await repositories.tasks.list(tenant, mounting: id).map {
+            (name: "task \($0.metadata.name)", spec: $0.spec.machine)
+        }
+        for attachment in volume.spec.attachments {
+            guard let machine = try await ifFound({ try await repositories.machines.get(attachment.machine) })
+            else { continue }
+            users.append(("vm \(machine.metadata.name)", machine.spec))
+        }
+        for (name, spec) in users where spec.volumes.contains(where: { $0.volumeID == id && (writes || !$0.readOnly) })
+        {
+            try checkUse(of: spec, "volume \(volume.metadata.name) of \(name)", in: tenant)
+        }
+    }
+
+    /// False if no spec could make this call fail, which saves the reads.
+    private func isUseRestricted(in tenant: Tenant) -> Bool {
+        MethodRule.current?.usesWorkload == true
+            && Permission.Kind.allCases.contains { $0.isHost && !Caller.acting.may(Permission($0, .use), in: tenant) }
+    }
+
+    private func checkUse(of spec: MachineSpec, _ name: String, in tenant: Tenant) throws(CoveyError) {
+        guard isUseRestricted(in: tenant) else { return }
+        for needed in spec.hostPermissions {
+            try Caller.acting.require(needed.permission, in: tenant, for: "\(name) with \(needed.option)")
+        }
+    }
+}

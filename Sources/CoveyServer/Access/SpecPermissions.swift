@@ -1,0 +1,42 @@
+internal import CoveyModel
+internal import CoveyStore
+
+/// A permission that an option of a VM needs.
+struct SpecPermission: Sendable {
+    let permission: Permission
+    /// The option, for error messages.
+    let option: String
+    /// How to create a VM without it.
+    let remedy: String?
+
+    fileprivate init(_ kind: Permission.Kind, for option: String, remedy: String? = nil) {
+        (permission, self.option, self.remedy) = (Permission(kind, .use), option, remedy)
+    }
+}
+
+extension MachineSpec {
+    /// What its options that reach the host need. Controlling the guest is as good as holding these permissions.
+    var hostPermissions: [SpecPermission] {
+        var needed: [SpecPermission] = []
+        if !shares.isEmpty { needed.append(.init(.hostShare, for: "a directory of the host")) }
+        let free = Permission.tenantPorts
+        if let port = ports.first(where: { !free.contains($0.hostPort) }) {
+            let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"
+            needed.append(.init(.hostPort, for: "host port \(port.hostPort)", remedy: remedy))
+        }
+        if let driver, driver != .qemu {
+            needed.append(.init(.hostDriver, for: "driver \(driver.rawValue)", remedy: "omit --driver"))
+        }
+        return needed
+    }
+
+    /// What creating a VM with it needs, beyond `vm:create`.
+    var creationPermissions: [SpecPermission] {
+        var needed = hostPermissions
+        if !volumes.isEmpty { needed.append(.init(.volume, for: "attaching a volume")) }
+        if networks.contains(where: { $0.network != Networks.defaultName }) {
+            needed.append(.init(.network, for: "joining a network"))
+        }
+        return needed
+    }
+}
