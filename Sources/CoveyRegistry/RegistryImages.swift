@@ -119,6 +119,7 @@ package struct RegistryImages: LayeredImages {
                     remedy: "use a smaller image", retryable: false)
             }
         }
+        try StorageAllowance.current?.check(total, for: "the image")
     }
 
     /// Brings layers, three at a time, and unpacks each as soon as it and all below it are there.
@@ -128,7 +129,7 @@ package struct RegistryImages: LayeredImages {
     ) async throws {
         let (arrived, arrival) = AsyncStream.makeStream(of: Int.self)
         let next = Tickets()
-        let limits = settings.limits
+        let limits = settings.limits.withCurrentAllowance
         let unpacking = UnpackingThread(pool: pool)
         try await withThrowingTaskGroup(of: Void.self) { group in
             for _ in 0..<min(RegistryImages.parallel, layers.count) {
@@ -164,6 +165,15 @@ package struct RegistryImages: LayeredImages {
             // The first failure ends the others: waitForAll would wait for them.
             for try await _ in group {}
         }
+    }
+}
+
+extension UnpackLimits {
+    /// These limits, and the allowance of the image that is being built.
+    var withCurrentAllowance: UnpackLimits {
+        var limits = self
+        limits.allowance = StorageAllowance.current
+        return limits
     }
 }
 

@@ -63,6 +63,8 @@ package struct UnpackLimits: Hashable, Sendable {
     package var depth = 200
     /// Bytes of one file's extended attributes.
     package var attributes = 64 << 10
+    /// Bounds the bytes of all files by the tenant's quota; nil is unlimited.
+    package var allowance: StorageAllowance?
 
     /// The limits that hold for users.
     package init() {}

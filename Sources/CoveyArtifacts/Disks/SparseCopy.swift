@@ -54,6 +54,8 @@ enum SparseCopy {
         private let file: FileDescriptor
         private let path: String
         private var offset: Int64 = 0
+        /// The bytes that are not holes.
+        private(set) var written: Int64 = 0
 
         init(_ path: String) throws(SystemError) {
             self.path = path
@@ -66,6 +68,7 @@ enum SparseCopy {
             while !rest.isEmpty {
                 let part = UnsafeRawBufferPointer(rebasing: rest.prefix(block))
                 if !isZero(part) {
+                    written += Int64(part.count)
                     var put = 0
                     while put < part.count {
                         put += try check("pwrite", path) {

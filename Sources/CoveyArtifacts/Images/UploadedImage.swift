@@ -122,18 +122,37 @@ struct UploadedImage {
             return try files.reduce(0) { sum, file in try sum + FileFacts(file).allocated }
         }
         do {
-            try await Tool.qemuImage.runConfined(
-                [
-                    "convert", "-n", "--target-is-zero", "-O", "raw", "-S", "4k", "json:\(source)",
-                    Tool.confinedPath(files.count),
-                ], reading: files, writing: [target],
-                limit: UploadedImage.convertLimit + .seconds(bytes / ByteCount.mebibytes(4).bytes), pool: pool)
+            try await withinAllowance(target) {
+                try await Tool.qemuImage.runConfined(
+                    [
+                        "convert", "-n", "--target-is-zero", "-O", "raw", "-S", "4k", "json:\(source)",
+                        Tool.confinedPath(files.count),
+                    ], reading: files, writing: [target],
+                    limit: UploadedImage.convertLimit + .seconds(bytes / ByteCount.mebibytes(4).bytes), pool: pool)
+            }
         } catch let error as CoveyError where error.code == .failure {
             let explained = FreeSpace.explain(error, in: parentFolder(target), doing: "converting \(name)")
             if (explained as? CoveyError)?.code == .exhausted { throw explained }
             throw CoveyError(
                 .corrupt, "\(name) cannot be read as \(format)", remedy: "check it: qemu-img check \(name)",
                 cause: error)
+        }
+    }
+
+    /// Cancels `write` once a file takes more than the tenant's storage quota allows. A qcow2 file may be compressed,
+    /// and a resource limit would count holes.
+    private func withinAllowance(_ file: String, _ write: @escaping @Sendable () async throws -> Void) async throws {
+        guard let allowance = StorageAllowance.current else { return try await write() }
+        try await withThrowingTaskGroup { [pool] group in
+            defer { group.cancelAll() }
+            group.addTask(operation: write)
+            group.addTask {
+                while true {
+                    try await Task.sleep(for: .milliseconds(100))
+                    try allowance.check(try await pool.run { _ in try FileFacts(file).allocated }, for: "the image")
+                }
+            }
+            try await group.next()
         }
     }
 
@@ -206,6 +225,7 @@ struct UploadedImage {
         _ file: String, at target: String, _ name: String, in staging: String, _ progress: @escaping ProgressHandler
     ) async throws {
         let raw = "\(staging)/unpacked.raw"
+        let allowance = StorageAllowance.current
         let isArchive = try await pool.run { cancellation in
             let packed = try openFile(file, .readOnly)
             let archive = try Archive(descriptor: packed.raw, .raw, subject: name, cancellation)
@@ -225,6 +245,7 @@ struct UploadedImage {
                         try head.withUnsafeBytes { try writer?.write($0) }
                     } else {
                         try writer?.write(bytes)
+                        try allowance?.check(writer?.written ?? 0, for: "the image")
                     }
                 }
             } catch is EndOfLook {}

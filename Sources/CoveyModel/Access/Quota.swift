@@ -1,6 +1,7 @@
 /// Something that a quota limits.
 package enum QuotaItem: String, Sendable, CaseIterable {
-    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, vmsPerNode, priority
+    case vms, cpus, memory, disk, images, snapshots, networks, ports, storage, tasks, pools, volumes, vmsPerNode,
+        priority
 
     /// Whether a tenant's usage of it is a sum over its resources.
     package var isCounted: Bool { self != .vmsPerNode && self != .priority }
@@ -17,6 +18,13 @@ package enum QuotaItem: String, Sendable, CaseIterable {
 
 /// Limits or usage, by ``QuotaItem``. Items that this version does not know are kept.
 package struct Amounts: Hashable, Codable, Sendable, ExpressibleByDictionaryLiteral {
+    /// The quota of a new restricted tenant: enough for a team, and a fraction of the address blocks, host ports and
+    /// uids that all tenants share.
+    package static let defaultQuota: Amounts = [
+        .vms: 256, .cpus: 512, .memory: 512 << 30, .disk: 4 << 40, .images: 200, .snapshots: 500, .networks: 16,
+        .ports: 256, .storage: 100 << 30, .tasks: 20_000, .pools: 32, .volumes: 256,
+    ]
+
     /// By the items' names.
     package var values: [String: Int64]
 

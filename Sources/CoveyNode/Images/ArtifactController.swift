@@ -142,7 +142,10 @@ final class ArtifactController: Sendable {
             image.status.state, id: "\(id)", changed,
             build: { [self] progress in
                 try await repositories.images.updateStatus(id) { $0.state = .building }
-                let stored = try await builder.makeImage(image, progress)
+                let allowance = try await repositories.tenants.storageAllowance(of: image.metadata.tenant)
+                let stored = try await StorageAllowance.$current.withValue(allowance) {
+                    try await builder.makeImage(image, progress)
+                }
                 try await repositories.images.updateStatus(id) { status in
                     status.state = .ready
                     status.digest = stored.digest

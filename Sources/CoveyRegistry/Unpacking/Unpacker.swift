@@ -126,6 +126,7 @@ final class Unpacker {
             throw limit("the file \(path.text) of \(ByteCount(entry.size).rounded)", layer)
         }
         bytes += max(0, entry.size)
+        try limits.allowance?.check(bytes, for: "the image")
         guard bytes <= limits.content.bytes else { throw limit("more than \(limits.content.rounded) of files", layer) }
         let raw = folder.descriptor.raw
         let file = FileDescriptor(

@@ -16,6 +16,11 @@ extension ClusterView {
         var view = self
         for index in members.indices where members[index].node.spec.overcommit == nil {
             view.members[index].node.spec.overcommit = .clusterDefault
+            // The policy does not bind VMs there, so one sparse disk must not take all of its capacity.
+            guard let size = members[index].node.status.disk else { continue }
+            for (held, reservation) in members[index].reservations.enumerated() {
+                view.members[index].reservations[held].resources.disk = min(reservation.resources.disk, size)
+            }
         }
         return view
     }

@@ -37,13 +37,14 @@ struct Delegation {
         if try await ifFound({ try await tenants.get(tenant, withUsage: false) }) == nil {
             try caller.require(Permission(.tenant, .create), in: nil, for: "a new tenant")
             try await tenants.create(tenant, reach: AddressPolicy())
-            notices.append("created tenant \(tenant)")
+            notices.append("created tenant \(tenant) with the default quota; see covey quota show \(tenant)")
         }
         guard role.permissions.contains(where: { $0.verb != .read }) else { return notices }
         if try await tenants.restrictIfUndecided(tenant) {
             notices.append(
                 "the VMs of tenant \(tenant) can no longer reach private addresses; "
                     + "to allow some: covey tenant set \(tenant) --allow CIDR")
+            if tenant != .standard { notices.append("default limits apply to it; see covey quota show \(tenant)") }
         }
         if try await tenants.quota(of: "\(tenant)").values.isEmpty {
             notices.append("tenant \(tenant) has no quota, and can fill the hosts; see covey quota set --help")

@@ -35,7 +35,9 @@ struct MachineResolution: Sendable {
             try await scoped.checkPlace(image)
             try context.validation.check(disk: request.disk, image: image)
             try check(image.spec.architecture, of: ResourceReference("image", image.metadata.name))
+            if let size = image.status.size { spec.fitRootDisk(to: size) }
         }
+        try await context.checkDisks(of: spec, on: routing.target)
         if let kernel { try check(kernel.spec.architecture, of: ResourceReference("kernel", kernel.metadata.name)) }
         if spec.health == nil, let image {
             spec.health = image.status.configuration.healthCheck.map { HealthCheck($0) }

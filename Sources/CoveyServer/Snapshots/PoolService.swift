@@ -19,6 +19,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
         let spec = try PoolSpec(
             snapshot: snapshot.metadata.id, snapshotName: snapshot.metadata.name,
             size: try Int(wire: request.size, "size"))
+        try await context.repositories.tenants.checkAdmissible(snapshot.spec.content, count: spec.size, in: tenant)
         return Covey_V1_Pool(
             try await context.repositories.pools.create(
                 tenant, name: request.name, labels: request.labels, spec: spec,
@@ -45,9 +46,16 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
         request: Covey_V1_ResizePoolRequest, context call: ServerContext
     ) async throws -> Covey_V1_Pool {
         let pool = try await pool(request.tenant, request.name)
+        let size = try Int(wire: request.size, "size")
+        try PoolSpec.check(size: size)
+        if size > pool.spec.size {
+            let content = try await context.repositories.snapshots.get(pool.spec.snapshot).spec.content
+            try await context.repositories.tenants.checkAdmissible(
+                content, count: size, in: try Tenant(named: request.tenant))
+        }
         return Covey_V1_Pool(
             try await context.repositories.pools.resize(
-                pool.metadata.id, to: try Int(wire: request.size, "size"),
+                pool.metadata.id, to: size,
                 requestID: context.requestID(request.requestID)))
     }
 

@@ -83,6 +83,7 @@ extension SnapshotService {
             of: try await owned(manifest.snapshot.spec.machine, tenant), on: context.settings.node)
         try Names.checkLabel(snapshot.metadata.name, kind: "snapshot")
         try context.validation.check(labels: snapshot.metadata.labels)
+        snapshot.spec.content.fitRootDisk(to: manifest.disk)
         try context.validation.check(snapshot.spec.content)
         let image = try await image(of: manifest, tenant, requestID: requestID)
         let kernel = try await kernel(of: manifest, tenant)

@@ -86,6 +86,7 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
 
     package func retry(request: Covey_V1_ChangeTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task {
         let task = try await task(request.tenant, request.name)
+        try await context.repositories.tenants.checkAdmissible(task.spec, in: try Tenant(named: request.tenant))
         return Covey_V1_Task(try await tasks.retry(task.metadata.id, requestID: context.requestID(request.requestID)))
     }
 

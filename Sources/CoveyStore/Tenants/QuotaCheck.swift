@@ -9,6 +9,8 @@ struct QuotaCheck: Sendable {
     private(set) var arrivals: [NodeID] = []
     /// The highest priority that a VM is created with or raised to.
     private var priority = 0
+    private var awaitsStorage = false
+    private var isStorageRefusable = false
 
     init(_ tenant: String, quota: Amounts) { (self.tenant, self.quota) = (tenant, quota) }
 
@@ -18,8 +20,18 @@ struct QuotaCheck: Sendable {
     mutating func note(from old: ChargedKey.Charge, to new: ChargedKey.Charge) {
         change.add(new.amounts)
         change.add(old.amounts, sign: -1)
+        if new.awaitsStorage, !old.awaitsStorage { awaitsStorage = true }
+        if new.isStorageRefusable { isStorageRefusable = true }
         if new.priority > old.priority { priority = max(priority, new.priority) }
         if let node = new.node, node != old.node, quota[.vmsPerNode] != nil { arrivals.append(node) }
+    }
+
+    /// Why a change that creates a VM could not be allowed even without any usage; nil if it could.
+    var refusalWhenEmpty: CoveyError? {
+        guard quota[.vmsPerNode] != 0 else {
+            return refusal(.vmsPerNode, "has a vms-per-node quota of 0", "use another tenant")
+        }
+        return refusal(usage: [:], onNode: 0)
     }
 
     /// Nil if it is allowed. What only shrinks always is.
@@ -34,14 +46,13 @@ struct QuotaCheck: Sendable {
             guard let limit = quota[item] else { continue }
             let (used, wanted) = (usage[item] ?? 0, change[item] ?? 0)
             let limits = "limit \(item.text(limit)), in use \(item.text(used))"
-            // The size of an image or a snapshot is known only once it exists.
-            if item == .storage, used >= limit, change[.images] ?? 0 > 0 || change[.snapshots] ?? 0 > 0 {
-                return refusal(item, "has used up its storage quota: \(limits)", "delete images or snapshots")
+            if item == .storage, awaitsStorage, used >= limit {
+                return refusal(item, "has used up its storage quota: \(limits)", "delete images, snapshots or tasks")
             }
-            if item != .storage, wanted > 0, wanted > limit - used {
+            if item != .storage || isStorageRefusable, wanted > 0, wanted > limit - used {
                 return refusal(
                     item, "would exceed its \(item.option) quota: \(limits), requested \(item.text(wanted))",
-                    "delete what is not needed (stopped VMs count)")
+                    wanted > limit ? "ask for less" : "delete what is not needed (stopped VMs count)")
             }
         }
         guard let limit = quota[.vmsPerNode], !arrivals.isEmpty, onNode >= limit else { return nil }

@@ -28,6 +28,10 @@ struct ChargedKey: Sendable {
         /// Of a VM.
         var node: NodeID?
         var priority = 0
+        /// Whether it will take storage whose size is not known yet.
+        var awaitsStorage = false
+        /// Whether its storage is given up if the quota refuses it. A finished task or snapshot has to be recorded.
+        var isStorageRefusable = false
     }
 
     let key: StoreKey
@@ -39,7 +43,7 @@ struct ChargedKey: Sendable {
     init?(_ key: StoreKey) {
         let parts = key.text.utf8.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
         guard parts.count == 4, let kind = ResourceKind(rawValue: parts[0]), kind != .operation,
-            parts[3] == "spec" || parts[3] == "status" && [.image, .kernel, .snapshot].contains(kind)
+            parts[3] == "spec" || parts[3] == "status" && [.image, .kernel, .snapshot, .task].contains(kind)
         else { return nil }
         (self.key, self.kind, tenant, isSpec) = (key, kind, parts[1], parts[3] == "spec")
     }
@@ -48,30 +52,45 @@ struct ChargedKey: Sendable {
     func charge(_ value: [UInt8]?) -> Charge { value.flatMap { try? decode($0) } ?? Charge() }
 
     private func decode(_ value: [UInt8]) throws -> Charge {
-        func stored(_ sizes: ByteCount?...) -> Charge {
-            Charge(amounts: [.storage: sizes.reduce(0) { $0 + ($1?.bytes ?? 0) }])
+        func stored(_ sizes: [ByteCount?], isRefusable: Bool = false) -> Charge {
+            Charge(amounts: [.storage: sizes.reduce(0) { $0 + ($1?.bytes ?? 0) }], isStorageRefusable: isRefusable)
         }
         switch (kind, isSpec) {
         case (.machine, _):
             let record = try VirtualMachine.specFormat.decode(value)
-            let needs = Resources(record.spec, isRunning: true)
-            return Charge(
-                amounts: [
-                    .vms: 1, .cpus: Int64(needs.cpus), .memory: needs.memory.bytes, .disk: needs.disk.bytes,
-                    .ports: Int64(record.spec.ports.count),
-                ], node: record.node, priority: record.spec.placement?.priority ?? 0)
-        case (.volume, _): return Charge(amounts: [.disk: try Volume.specFormat.decode(value).spec.size.bytes])
-        case (.task, _): return Charge(amounts: [.tasks: 1])
+            var charge = Charge(record.spec)
+            charge.node = record.node
+            return charge
+        case (.volume, _):
+            return Charge(amounts: [.volumes: 1, .disk: try Volume.specFormat.decode(value).spec.size.bytes])
+        case (.task, true): return Charge(amounts: [.tasks: 1])
+        case (.task, false):
+            return stored(
+                try BatchTask.statusFormat.decode(value).attempts.flatMap { $0.result?.files ?? [] }.map(\.size))
         case (.network, _): return Charge(amounts: [.networks: 1])
-        case (.image, true), (.kernel, true): return Charge(amounts: [.images: 1])
-        case (.snapshot, true): return Charge(amounts: [.snapshots: 1])
-        case (.image, false): return stored(try Image.statusFormat.decode(value).allocated)
-        case (.kernel, false): return stored(try Kernel.statusFormat.decode(value).allocated)
+        case (.pool, _): return Charge(amounts: [.pools: 1])
+        case (.image, true), (.kernel, true): return Charge(amounts: [.images: 1], awaitsStorage: true)
+        case (.snapshot, true): return Charge(amounts: [.snapshots: 1], awaitsStorage: true)
+        case (.image, false): return stored([try Image.statusFormat.decode(value).allocated], isRefusable: true)
+        case (.kernel, false): return stored([try Kernel.statusFormat.decode(value).allocated], isRefusable: true)
         case (.snapshot, false):
+            // A pending snapshot with a size is an import or a replica.
             let status = try Snapshot.statusFormat.decode(value)
-            return stored(status.memory, status.disk)
-        case (.pool, _), (.operation, _): return Charge()
+            return stored([status.memory, status.disk], isRefusable: status.state == .pending)
+        case (.operation, _): return Charge()
         }
+    }
+}
+
+extension ChargedKey.Charge {
+    /// What a VM uses.
+    init(_ spec: MachineSpec) {
+        let disk = Resources(spec, isRunning: false).disk.bytes
+        self.init(
+            amounts: [
+                .vms: 1, .cpus: Int64(spec.cpus), .memory: spec.memory.bytes, .disk: disk,
+                .ports: Int64(spec.ports.count),
+            ], priority: spec.placement?.priority ?? 0, awaitsStorage: spec.task?.collect.isEmpty == false)
     }
 }
 

@@ -6,16 +6,21 @@ package struct Tenants: Sendable {
 
     let core: RepositoryCore
 
-    /// Changes nothing of a tenant that exists.
+    /// Changes nothing of a tenant that exists. With `reach` the tenant is restricted, and gets the default quota.
     package func create(_ tenant: Tenant, reach: AddressPolicy? = nil) async throws {
         var draft = Draft()
-        let record = TenantRecord(createdAt: core.now(), reach: tenant == .standard ? nil : reach)
+        var record = TenantRecord(createdAt: core.now())
+        if let reach, tenant != .standard { (record.reach, record.quota) = (reach, .defaultQuota) }
         draft.create(KeySpace.tenant("\(tenant)"), try TenantRecord.format.encode(record))
         _ = try await core.settle("creating tenant \(tenant)") { try await core.store.transact(draft.transaction) }
     }
 
-    /// Gives a record to each tenant that got its resources from a version without them.
+    /// Gives a record to each tenant that got its resources from a version without them. Drops the usage counters,
+    /// in which an older version has left items out; the next change recounts.
     package func migrate() async throws {
+        for tenant in try await list() where try await core.store.get(KeySpace.usage("\(tenant)")) != nil {
+            _ = try await core.store.transact(Transaction(success: [.delete(KeySpace.usage("\(tenant)"))]))
+        }
         var holders: Set = ["\(Tenant.standard)"]
         for kind in Self.kinds {
             for entry in try await core.store.list(KeySpace.names(kind)).entries {
@@ -67,7 +72,8 @@ package struct Tenants: Sendable {
         try await update(tenant) { record, _ in record.reach = reach }
     }
 
-    /// Restricts a tenant for which nobody has decided that yet. Returns whether it did.
+    /// Restricts a tenant for which nobody has decided that yet, and except in `default` adds the default limits that
+    /// it lacks. Returns whether it did.
     ///
     /// - Throws: ``ErrorCode/conflict`` if it has VMs, which may depend on private addresses.
     package func restrictIfUndecided(_ tenant: Tenant) async throws -> Bool {
@@ -78,7 +84,13 @@ package struct Tenants: Sendable {
                 remedy: "restrict them with covey tenant set \(tenant) --allow none, or accept it with --allow all",
                 resource: ResourceReference("tenant", "\(tenant)"), retryable: false)
         }
-        try await update(tenant) { record, _ in record.reach = record.reach ?? AddressPolicy() }
+        try await update(tenant) { record, draft in
+            guard record.reach == nil else { return }
+            record.reach = AddressPolicy()
+            guard tenant != .standard else { return }
+            record.quota.values.merge(Amounts.defaultQuota.values) { own, _ in own }
+            draft.delete(KeySpace.usage("\(tenant)"))
+        }
         return true
     }
 

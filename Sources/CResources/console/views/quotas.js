@@ -22,6 +22,8 @@ const ITEMS = {
   networks: { label: "Networks" },
   ports: { label: "Published ports" },
   tasks: { label: "Tasks" },
+  pools: { label: "Pools" },
+  volumes: { label: "Volumes" },
   vmsPerNode: { label: "VMs per node", isCeiling: true },
   priority: { label: "Highest priority", isCeiling: true },
 };

@@ -45,11 +45,18 @@ struct QuotaSetCommand: Verb {
     @Option(help: ArgumentHelp("Published ports.", valueName: "n"))
     var ports: String?
 
-    @Option(help: ArgumentHelp("The space that images, kernels and snapshots take.", valueName: "size"))
+    @Option(
+        help: ArgumentHelp("The space that images, kernels, snapshots and collected files take.", valueName: "size"))
     var storage: String?
 
     @Option(help: ArgumentHelp("Tasks, including finished ones that are still kept.", valueName: "n"))
     var tasks: String?
+
+    @Option(help: ArgumentHelp("Pools.", valueName: "n"))
+    var pools: String?
+
+    @Option(help: ArgumentHelp("Volumes.", valueName: "n"))
+    var volumes: String?
 
     @Option(help: ArgumentHelp("VMs on one node.", valueName: "n"))
     var vmsPerNode: String?
@@ -64,7 +71,7 @@ struct QuotaSetCommand: Verb {
         let given: [(QuotaItem, String?)] = [
             (.vms, vms), (.cpus, cpus), (.memory, memory), (.disk, disk), (.images, images), (.snapshots, snapshots),
             (.networks, networks), (.ports, ports), (.storage, storage), (.tasks, tasks), (.vmsPerNode, vmsPerNode),
-            (.priority, priority),
+            (.priority, priority), (.pools, pools), (.volumes, volumes),
         ]
         var (limits, removed): (Amounts, [QuotaItem]) = ([:], [])
         for case (let item, let text?) in given {

@@ -71,6 +71,10 @@ final class StartPreparation {
         let driver = try drivers.named(machine.spec.driver)
         _ = try await drivers.accelerator(for: machine, on: driver)
         let (kernel, image) = (artifacts.kernel, artifacts.image)
+        // The size of an image that was still being built has not been charged yet.
+        if machine.spec.disk == nil, machine.status.runGeneration == 0, image.size > .defaultRootDisk {
+            try await vm.store.updateSpec { $0.fitRootDisk(to: image.size) }
+        }
         let needs = StartNeeds(
             folder: vm.layout.machines, files: [kernel.elf, kernel.initramfs, kernel.tools, image.path],
             hasInterfaces: !machine.spec.networks.isEmpty)
