@@ -18,7 +18,7 @@ struct ArchivedRoot {
         try await layers.unpack(file, name: name, into: root, progress: progress)
         let digest = try await pool.run { cancellation in
             try hoist(root)
-            return try Digest.file(file, cancellation)
+            return try Digest.image(file, cancellation)
         }
         try await LayeredImage(layers: layers, pool: pool).write(target, from: root, as: digest, progress)
     }

@@ -144,7 +144,7 @@ package struct ImageStore: ImageLibrary {
         let manifest = try await pool.run { cancellation in
             ImageManifest(
                 version: ImageManifest.currentVersion, file: ImageStore.fileName, size: try FileFacts(target).size,
-                digest: try Digest.file(target, cancellation), configuration: made.configuration,
+                digest: try Digest.image(target, cancellation), configuration: made.configuration,
                 origin: made.unpacked?.origin,
                 kernel: try made.kernel.map { .init(name: $0, size: try FileFacts("\(staging)/\($0)").size) })
         }

@@ -93,7 +93,7 @@ package struct ArtifactDownloads: ArtifactFetcher {
             let target = try open()
             try check("ftruncate", path) { ftruncate(target.raw, Int(file.size)) }
             try check("fsync", path) { fsync(target.raw) }
-            if try Digest.file(path, cancellation) == file.digest { return true }
+            if try Digest.file(path, matches: file.digest, cancellation) { return true }
             try removeFile(path)
             return false
         }
