@@ -24,7 +24,7 @@ package enum Names {
             && name.utf8.allSatisfy { byte in
                 (97...122).contains(byte) || (65...90).contains(byte) || (48...57).contains(byte)
                     || "._-/:@".utf8.contains(byte)
-            } && name.first?.isLetter == true || name.first?.isNumber == true
+            } && (name.first?.isLetter == true || name.first?.isNumber == true)
         guard !valid else { return }
         throw CoveyError(
             .invalid, "image name \"\(name)\" is not valid",

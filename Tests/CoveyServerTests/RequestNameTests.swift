@@ -1,0 +1,39 @@
+import CoveyClient
+import CoveyModel
+import CoveyStore
+import Testing
+
+@Suite(.timeLimit(.minutes(5))) struct RequestNameTests {
+    @Test("an image name that begins with a digit is checked like any other")
+    func imageNames() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            for name in ["1 b!", "1/..", "1" + String(repeating: "a", count: 255)] {
+                let error = await failure { try await cluster.local { try await $0.tagImage("base", as: name) } }
+                #expect(error?.code == .invalid && error?.remedy != nil, "\(name)")
+            }
+            try await cluster.local { _ = try await $0.tagImage("base", as: "127.0.0.1:5000/app:1") }
+        }
+    }
+
+    @Test("the egress policy none is refused with the hint closed, and a stored one still opens")
+    func egress() async throws {
+        let none = try #require(EgressPolicy("none"))
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            try await cluster.addMachine("old", in: "default") { $0.egress = none }
+            try await cluster.local { client in
+                var (request, change) = (MachineRequest(image: "base"), MachineChange())
+                (request.egress, change.egress) = (none, .own(none))
+                for error in [
+                    await failure { try await client.createMachine(request) },
+                    await failure { try await client.changeMachine("old", change) },
+                    await failure { try await client.createNetwork(NetworkRequest(name: "n", egress: none)) },
+                ] {
+                    #expect(error?.code == .invalid && error?.remedy?.contains("closed") == true, "\(error as Any)")
+                }
+                #expect(try await client.machine("old").spec.egress == none)
+            }
+        }
+    }
+}
