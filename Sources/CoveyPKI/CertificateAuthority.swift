@@ -18,17 +18,34 @@ package struct CertificateAuthority: Sendable {
     /// Creates a CA that is valid for ten years.
     package init(name: String, now: Date) throws {
         let key = P256.Signing.PrivateKey()
-        let subject = try DistinguishedName { CommonName(name) }
         self.key = key
-        certificate = try Certificate(
+        certificate = try Self.selfSigned(
+            try DistinguishedName { CommonName(name) }, key, valid: now - Self.day...now + 3650 * Self.day)
+        bundle = [certificate]
+    }
+
+    private static func selfSigned(
+        _ subject: DistinguishedName, _ key: P256.Signing.PrivateKey, valid: ClosedRange<Date>
+    ) throws -> Certificate {
+        let identifier = SubjectKeyIdentifier(hash: .init(key.publicKey))
+        return try Certificate(
             version: .v3, serialNumber: .init(), publicKey: .init(key.publicKey),
-            notValidBefore: now - Self.day, notValidAfter: now + 3650 * Self.day,
+            notValidBefore: valid.lowerBound, notValidAfter: valid.upperBound,
             issuer: subject, subject: subject, signatureAlgorithm: .ecdsaWithSHA256,
             extensions: try Certificate.Extensions {
                 Critical(BasicConstraints.isCertificateAuthority(maxPathLength: 0))
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
+                identifier
+                AuthorityKeyIdentifier(keyIdentifier: identifier.keyIdentifier)
             }, issuerPrivateKey: .init(key))
-        bundle = [certificate]
+    }
+
+    /// Its certificate with the key identifiers of RFC 5280, in PEM form; nil if it has them. The name, the key and the
+    /// dates are the same, so either certificate verifies what this CA signs.
+    package func reissued() throws -> String? {
+        guard try certificate.extensions.subjectKeyIdentifier == nil else { return nil }
+        let valid = certificate.notValidBefore...certificate.notValidAfter
+        return try Self.pem([Self.selfSigned(certificate.subject, key, valid: valid)])
     }
 
     /// Loads a CA from a bundle and the key of one of its certificates. Errors: ``ErrorCode/invalid``, naming `path`.
@@ -89,6 +106,8 @@ package struct CertificateAuthority: Sendable {
         _ publicKey: P256.Signing.PublicKey, name: String, names: [GeneralName], isServer: Bool, now: Date,
         lifetime: TimeInterval
     ) throws -> String {
+        let issuer =
+            try certificate.extensions.subjectKeyIdentifier ?? SubjectKeyIdentifier(hash: certificate.publicKey)
         let leaf = try Certificate(
             version: .v3, serialNumber: .init(), publicKey: .init(publicKey),
             notValidBefore: now - Self.day, notValidAfter: now + lifetime,
@@ -99,6 +118,8 @@ package struct CertificateAuthority: Sendable {
                 Critical(KeyUsage(digitalSignature: true))
                 try ExtendedKeyUsage(isServer ? [.serverAuth, .clientAuth] : [.clientAuth])
                 SubjectAlternativeNames(names)
+                SubjectKeyIdentifier(hash: .init(publicKey))
+                AuthorityKeyIdentifier(keyIdentifier: issuer.keyIdentifier)
             }, issuerPrivateKey: .init(key))
         return try Self.pem([leaf])
     }

@@ -88,7 +88,8 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol {
     }
 
     private func message(_ authority: APIAuthority) throws -> Covey_V1_APIAuthority {
-        let hash = try PeerCertificate(pem: authority.certificate).hash
-        return .with { ($0.certificate, $0.hash) = (authority.certificate, hash) }
+        let certificate = authority.reissued ?? authority.certificate
+        let hash = try PeerCertificate(pem: certificate).hash
+        return .with { ($0.certificate, $0.hash) = (certificate, hash) }
     }
 }

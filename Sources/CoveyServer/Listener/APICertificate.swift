@@ -24,15 +24,17 @@ actor APICertificate {
     func current() async throws -> NIOSSLContextConfigurationOverride {
         // Without the store it still completes handshakes, so that a client learns what is wrong.
         let known = ((try? await cache.state()) ?? cache.last)?.authority
-        let authority = if let known { known } else { try await access.authority() }
+        var authority = if let known { known } else { try await access.authority() }
         if let issued, issued.by == authority, abs(Date().timeIntervalSince(issued.at)) < 12 * 3600 {
             return issued.override
         }
+        // The first certificate serves all but strict clients, so a store that does not respond fails no handshake.
+        if let completed = try? await access.completing(authority) { authority = completed }
         let pair = try CertificateAuthority((authority.certificate, authority.key), path: "the store")
             .issue(serverNames: names, now: Date(), lifetime: Self.lifetime)
         var override = NIOSSLContextConfigurationOverride()
         override.certificateChain = try NIOSSLCertificate.fromPEMBytes(
-            Array((pair.certificate + authority.certificate).utf8)
+            Array((pair.certificate + (authority.reissued ?? "") + authority.certificate).utf8)
         )
         .map { .certificate($0) }
         override.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(pair.key.utf8), format: .pem))
@@ -44,9 +46,19 @@ actor APICertificate {
 extension Access {
     /// The API's CA, which is created if there is none or it is to be replaced.
     func authority(replacing old: APIAuthority? = nil) async throws -> APIAuthority {
-        try await authority(replacing: old) {
-            let pair = try CertificateAuthority(name: "covey API CA", now: Date()).keyPair()
-            return APIAuthority(certificate: pair.certificate, key: pair.key)
-        }
+        try await completing(
+            try await authority(replacing: old) {
+                let pair = try CertificateAuthority(name: "covey API CA", now: Date()).keyPair()
+                return APIAuthority(certificate: pair.certificate, key: pair.key)
+            })
+    }
+
+    /// Stores a second certificate for a CA whose first fails strict validation.
+    fileprivate func completing(_ stored: APIAuthority) async throws -> APIAuthority {
+        guard stored.reissued == nil else { return stored }
+        var completed = stored
+        completed.reissued = try CertificateAuthority((stored.certificate, stored.key), path: "the store").reissued()
+        guard completed != stored else { return stored }
+        return try await authority(replacing: stored) { completed }
     }
 }

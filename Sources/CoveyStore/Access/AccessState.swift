@@ -7,6 +7,8 @@ package struct APIAuthority: Hashable, Codable, Sendable {
     package var certificate: String
     /// Its private key.
     package var key: String
+    /// A second certificate for the same key, if the first lacks key identifiers. Tokens carry the hash of the first.
+    package var reissued: String?
 
     /// Puts the parts together.
     package init(certificate: String, key: String) { (self.certificate, self.key) = (certificate, key) }
