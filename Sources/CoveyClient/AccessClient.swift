@@ -29,6 +29,15 @@ package struct AccessClient: Sendable {
         try CallerIdentity(try await client.repeatable { try await auth.login(.init(), options: client.options) })
     }
 
+    /// Exchanges this caller's JWT for an API token.
+    package func exchange(ttl: Duration? = nil) async throws -> (token: APIToken, secret: String) {
+        let request = Covey_V1_ExchangeTokenRequest.with {
+            if let ttl { $0.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
+        }
+        let answer = try await client.once { try await auth.exchange(request, options: client.options) }
+        return (try APIToken(answer.token), answer.secret)
+    }
+
     /// Whether this caller has a permission in its tenant.
     package func can(_ permission: String) async throws -> Bool {
         let request = Covey_V1_CanIRequest.with { ($0.tenant, $0.permission) = (client.tenant, permission) }

@@ -307,6 +307,7 @@ private struct SettingReader {
         remote.limits.writes = try number(.apiWrites, 1...1_000_000)
         remote.limits.sessions = try number(.apiSessions, 1...1_000_000)
         remote.limits.streams = try number(.apiStreams, 1...1_000_000)
+        remote.exchangeHours = try number(.oidcExchangeHours, 0...720)
         let (issuer, source) = try raw(.oidcIssuer)
         guard !issuer.isEmpty else { return remote }
         guard issuer.hasPrefix("https://") else { throw refusal(.oidcIssuer, issuer, source, "is not an https URL") }
@@ -360,6 +361,7 @@ private struct SettingReader {
         case .apiStreams: "\(RemoteLimits().streams)"
         case .apiWrites: "\(RemoteLimits().writes)"
         case .oidcAudience: OIDCSettings(issuer: "").audience
+        case .oidcExchangeHours: "\(RemoteAccess().exchangeHours)"
         case .oidcGroupsClaim: OIDCSettings(issuer: "").groupsClaim
         case .oidcUserClaim: OIDCSettings(issuer: "").userClaim
         case .clusterTimeout: "11"

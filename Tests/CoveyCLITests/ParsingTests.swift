@@ -27,6 +27,7 @@ import Testing
         ["ui", "--role", "viewer"],
         ["tenant", "set", "ci", "--allow", "none"], ["login", "https://a"], ["context", "ls"], ["context", "use", "a"],
         ["context", "rm", "a"], ["auth", "whoami"], ["auth", "can-i", "create", "vm"], ["auth", "ca"],
+        ["auth", "exchange"],
         ["token", "create", "ci", "--role", "viewer"], ["token", "ls"], ["token", "rm", "ci"], ["role", "ls"],
         ["role", "create", "r", "--allow", "vm:*"], ["role", "inspect", "r"], ["role", "rm", "r"],
         ["role", "grant", "r", "user:u"], ["role", "revoke", "r", "user:u"], ["image", "share", "nginx"],

@@ -22,9 +22,9 @@ import Testing
         try await TestCluster.with { cluster in
             try await cluster.addBase()
             try await cluster.addMachine("old", in: "default") { $0.egress = none }
-            try await cluster.local { client in
+            try await cluster.local { client async throws in
                 var (request, change) = (MachineRequest(image: "base"), MachineChange())
-                (request.egress, change.egress) = (none, .own(none))
+                (request.egress, change.egress) = (none, .policy(none))
                 for error in [
                     await failure { try await client.createMachine(request) },
                     await failure { try await client.changeMachine("old", change) },

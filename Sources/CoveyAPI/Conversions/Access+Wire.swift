@@ -43,6 +43,9 @@ extension Covey_V1_AuditEntry {
         if let name = model.resource { resource = name }
         if let id = model.requestID { requestID = id }
         if let number = model.start { start = number }
+        if let id = model.resourceID { resourceID = id }
+        if let name = model.creator { creator = name }
+        if let name = model.callerTenant { callerTenant = name }
     }
 }
 
@@ -57,6 +60,9 @@ extension AuditEntry {
         if message.hasResource { resource = message.resource }
         if message.hasRequestID { requestID = message.requestID }
         if message.hasStart { start = message.start }
+        if message.hasResourceID { resourceID = message.resourceID }
+        if message.hasCreator { creator = message.creator }
+        if message.hasCallerTenant { callerTenant = message.callerTenant }
     }
 }
 

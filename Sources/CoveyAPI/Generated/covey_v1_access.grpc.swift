@@ -51,6 +51,32 @@ package enum Covey_V1_Auth: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Logout" metadata.
+        package enum Logout: Sendable {
+            /// Request type for "Logout".
+            package typealias Input = Covey_V1_WhoAmIRequest
+            /// Response type for "Logout".
+            package typealias Output = Covey_V1_APIToken
+            /// Descriptor for "Logout".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Auth"),
+                method: "Logout",
+                type: .unary
+            )
+        }
+        /// Namespace for "Exchange" metadata.
+        package enum Exchange: Sendable {
+            /// Request type for "Exchange".
+            package typealias Input = Covey_V1_ExchangeTokenRequest
+            /// Response type for "Exchange".
+            package typealias Output = Covey_V1_CreateTokenResponse
+            /// Descriptor for "Exchange".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Auth"),
+                method: "Exchange",
+                type: .unary
+            )
+        }
         /// Namespace for "CanI" metadata.
         package enum CanI: Sendable {
             /// Request type for "CanI".
@@ -120,6 +146,8 @@ package enum Covey_V1_Auth: Sendable {
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             WhoAmI.descriptor,
             Login.descriptor,
+            Logout.descriptor,
+            Exchange.descriptor,
             CanI.descriptor,
             ListPermissions.descriptor,
             CreateLoginURL.descriptor,
@@ -186,6 +214,42 @@ extension Covey_V1_Auth {
             request: GRPCCore.StreamingServerRequest<Covey_V1_WhoAmIRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CallerIdentity>
+
+        /// Handle the "Logout" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_WhoAmIRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_APIToken` messages.
+        func logout(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_WhoAmIRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_APIToken>
+
+        /// Handle the "Exchange" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ExchangeTokenRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_CreateTokenResponse` messages.
+        func exchange(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ExchangeTokenRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CreateTokenResponse>
 
         /// Handle the "CanI" method.
         ///
@@ -322,6 +386,42 @@ extension Covey_V1_Auth {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_CallerIdentity>
 
+        /// Handle the "Logout" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WhoAmIRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_APIToken` message.
+        func logout(
+            request: GRPCCore.ServerRequest<Covey_V1_WhoAmIRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_APIToken>
+
+        /// Handle the "Exchange" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExchangeTokenRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_CreateTokenResponse` message.
+        func exchange(
+            request: GRPCCore.ServerRequest<Covey_V1_ExchangeTokenRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_CreateTokenResponse>
+
         /// Handle the "CanI" method.
         ///
         /// > Source IDL Documentation:
@@ -455,6 +555,42 @@ extension Covey_V1_Auth {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_CallerIdentity
 
+        /// Handle the "Logout" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_WhoAmIRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_APIToken` to respond with.
+        func logout(
+            request: Covey_V1_WhoAmIRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_APIToken
+
+        /// Handle the "Exchange" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ExchangeTokenRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_CreateTokenResponse` to respond with.
+        func exchange(
+            request: Covey_V1_ExchangeTokenRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_CreateTokenResponse
+
         /// Handle the "CanI" method.
         ///
         /// > Source IDL Documentation:
@@ -574,6 +710,28 @@ extension Covey_V1_Auth.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Auth.Method.Logout.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_WhoAmIRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_APIToken>(),
+            handler: { request, context in
+                try await self.logout(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Auth.Method.Exchange.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ExchangeTokenRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CreateTokenResponse>(),
+            handler: { request, context in
+                try await self.exchange(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Auth.Method.CanI.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CanIRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CanIResponse>(),
@@ -650,6 +808,28 @@ extension Covey_V1_Auth.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CallerIdentity> {
         let response = try await self.login(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func logout(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_WhoAmIRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_APIToken> {
+        let response = try await self.logout(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func exchange(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ExchangeTokenRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CreateTokenResponse> {
+        let response = try await self.exchange(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -734,6 +914,32 @@ extension Covey_V1_Auth.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_CallerIdentity> {
         return GRPCCore.ServerResponse<Covey_V1_CallerIdentity>(
             message: try await self.login(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func logout(
+        request: GRPCCore.ServerRequest<Covey_V1_WhoAmIRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_APIToken> {
+        return GRPCCore.ServerResponse<Covey_V1_APIToken>(
+            message: try await self.logout(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func exchange(
+        request: GRPCCore.ServerRequest<Covey_V1_ExchangeTokenRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_CreateTokenResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_CreateTokenResponse>(
+            message: try await self.exchange(
                 request: request.message,
                 context: context
             ),
@@ -860,6 +1066,52 @@ extension Covey_V1_Auth {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CallerIdentity>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CallerIdentity>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Logout" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WhoAmIRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_WhoAmIRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_APIToken` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func logout<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_WhoAmIRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_WhoAmIRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_APIToken>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_APIToken>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Exchange" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExchangeTokenRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ExchangeTokenRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CreateTokenResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func exchange<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ExchangeTokenRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ExchangeTokenRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CreateTokenResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateTokenResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "CanI" method.
@@ -1055,6 +1307,74 @@ extension Covey_V1_Auth {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Auth.Method.Login.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Logout" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WhoAmIRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_WhoAmIRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_APIToken` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func logout<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_WhoAmIRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_WhoAmIRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_APIToken>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_APIToken>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Auth.Method.Logout.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Exchange" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExchangeTokenRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ExchangeTokenRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_CreateTokenResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func exchange<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ExchangeTokenRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ExchangeTokenRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CreateTokenResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateTokenResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Auth.Method.Exchange.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1295,6 +1615,64 @@ extension Covey_V1_Auth.ClientProtocol {
         )
     }
 
+    /// Call the "Logout" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_WhoAmIRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func logout<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_WhoAmIRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_APIToken>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.logout(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_WhoAmIRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_APIToken>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Exchange" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ExchangeTokenRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func exchange<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ExchangeTokenRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateTokenResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.exchange(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ExchangeTokenRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CreateTokenResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "CanI" method.
     ///
     /// > Source IDL Documentation:
@@ -1504,6 +1882,72 @@ extension Covey_V1_Auth.ClientProtocol {
             metadata: metadata
         )
         return try await self.login(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Logout" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Revokes the caller's token, if it belongs to a console session or came from `Exchange`.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func logout<Result>(
+        _ message: Covey_V1_WhoAmIRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_APIToken>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_WhoAmIRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.logout(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Exchange" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Exchanges the caller's JWT for an API token with the same roles, which can outlast it.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func exchange<Result>(
+        _ message: Covey_V1_ExchangeTokenRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CreateTokenResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ExchangeTokenRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.exchange(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -90,6 +90,36 @@ package nonisolated struct Covey_V1_AuditEntry: Sendable {
   /// Clears the value of `start`. Subsequent reads from it will return its default value.
   package mutating func clearStart() {self._start = nil}
 
+  /// The id of the resource, if the call has found or created it.
+  package var resourceID: String {
+    get {_resourceID ?? String()}
+    set {_resourceID = newValue}
+  }
+  /// Returns true if `resourceID` has been explicitly set.
+  package var hasResourceID: Bool {self._resourceID != nil}
+  /// Clears the value of `resourceID`. Subsequent reads from it will return its default value.
+  package mutating func clearResourceID() {self._resourceID = nil}
+
+  /// Who opened the console session that `subject` is.
+  package var creator: String {
+    get {_creator ?? String()}
+    set {_creator = newValue}
+  }
+  /// Returns true if `creator` has been explicitly set.
+  package var hasCreator: Bool {self._creator != nil}
+  /// Clears the value of `creator`. Subsequent reads from it will return its default value.
+  package mutating func clearCreator() {self._creator = nil}
+
+  /// The caller's own tenant, if the call was about something outside it. The entry is listed for both tenants.
+  package var callerTenant: String {
+    get {_callerTenant ?? String()}
+    set {_callerTenant = newValue}
+  }
+  /// Returns true if `callerTenant` has been explicitly set.
+  package var hasCallerTenant: Bool {self._callerTenant != nil}
+  /// Clears the value of `callerTenant`. Subsequent reads from it will return its default value.
+  package mutating func clearCallerTenant() {self._callerTenant = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -99,6 +129,9 @@ package nonisolated struct Covey_V1_AuditEntry: Sendable {
   fileprivate var _resource: String? = nil
   fileprivate var _requestID: String? = nil
   fileprivate var _start: Int64? = nil
+  fileprivate var _resourceID: String? = nil
+  fileprivate var _creator: String? = nil
+  fileprivate var _callerTenant: String? = nil
 }
 
 package nonisolated struct Covey_V1_ListAuditRequest: Sendable {
@@ -208,7 +241,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_AuditEntry: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AuditEntry"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}time\0\u{1}node\0\u{1}subject\0\u{1}source\0\u{1}method\0\u{1}tenant\0\u{1}resource\0\u{3}request_id\0\u{1}result\0\u{1}start\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}time\0\u{1}node\0\u{1}subject\0\u{1}source\0\u{1}method\0\u{1}tenant\0\u{1}resource\0\u{3}request_id\0\u{1}result\0\u{1}start\0\u{3}resource_id\0\u{1}creator\0\u{3}caller_tenant\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -227,6 +260,9 @@ nonisolated extension Covey_V1_AuditEntry: SwiftProtobuf.Message, SwiftProtobuf.
       case 9: try { try decoder.decodeSingularStringField(value: &self._requestID) }()
       case 10: try { try decoder.decodeSingularStringField(value: &self.result) }()
       case 11: try { try decoder.decodeSingularInt64Field(value: &self._start) }()
+      case 12: try { try decoder.decodeSingularStringField(value: &self._resourceID) }()
+      case 13: try { try decoder.decodeSingularStringField(value: &self._creator) }()
+      case 14: try { try decoder.decodeSingularStringField(value: &self._callerTenant) }()
       default: break
       }
     }
@@ -270,6 +306,15 @@ nonisolated extension Covey_V1_AuditEntry: SwiftProtobuf.Message, SwiftProtobuf.
     try { if let v = self._start {
       try visitor.visitSingularInt64Field(value: v, fieldNumber: 11)
     } }()
+    try { if let v = self._resourceID {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 12)
+    } }()
+    try { if let v = self._creator {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 13)
+    } }()
+    try { if let v = self._callerTenant {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 14)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -285,6 +330,9 @@ nonisolated extension Covey_V1_AuditEntry: SwiftProtobuf.Message, SwiftProtobuf.
     if lhs._requestID != rhs._requestID {return false}
     if lhs.result != rhs.result {return false}
     if lhs._start != rhs._start {return false}
+    if lhs._resourceID != rhs._resourceID {return false}
+    if lhs._creator != rhs._creator {return false}
+    if lhs._callerTenant != rhs._callerTenant {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -13,6 +13,10 @@ package struct AuditEntry: Hashable, Codable, Sendable {
     package var node = ""
     /// Who called, such as `uid:1000`.
     package var subject: String
+    /// Who opened the console session that ``subject`` is.
+    package var creator: String?
+    /// The caller's own tenant, if the call was about something outside it.
+    package var callerTenant: String?
     /// From where: `socket`, or a network address.
     package var source: String
     /// The RPC, such as `VirtualMachines/Create`.
@@ -21,6 +25,8 @@ package struct AuditEntry: Hashable, Codable, Sendable {
     package var tenant: String?
     /// The name of what it acts on.
     package var resource: String?
+    /// The id of that resource, if the call has found or created it.
+    package var resourceID: String?
     /// The caller's request id.
     package var requestID: String?
     /// ``started``, ``succeeded`` or the error's code.
@@ -58,7 +64,8 @@ package struct AuditFilter: Hashable, Sendable {
 
     /// Whether an entry is wanted.
     package func takes(_ entry: AuditEntry) -> Bool {
-        (tenant == nil || tenant == entry.tenant) && (subject == nil || subject == entry.subject)
+        (tenant == nil || tenant == entry.tenant || tenant == entry.callerTenant)
+            && (subject == nil || subject == entry.subject || subject == entry.creator)
             && entry.time >= since ?? entry.time && (!onlyDenials || entry.isDenial)
     }
 }

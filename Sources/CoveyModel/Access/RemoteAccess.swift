@@ -47,6 +47,8 @@ package struct RemoteAccess: Hashable, Sendable {
     package var limits = RemoteLimits()
     /// Nil accepts no JWTs.
     package var oidc: OIDCSettings?
+    /// The longest lifetime of a token that a JWT is exchanged for; 0 refuses exchanges.
+    package var exchangeHours = 12
 
     /// No listener of its own, and no issuer.
     package init() {}

@@ -87,6 +87,8 @@ package struct APIToken: Hashable, Codable, Sendable {
         package var expiresAt: Timestamp
         /// The SHA-256 of the client certificate that is the credential; nil if a secret is.
         package var certificate: String?
+        /// For a token that a JWT was exchanged for: the user and groups whose grants it has, in place of ``role``.
+        package var grantees: [String]?
 
         /// Puts the parts together.
         package init(role: String, expiresAt: Timestamp, certificate: String? = nil) {
@@ -111,6 +113,12 @@ package struct APIToken: Hashable, Codable, Sendable {
     package init(_ metadata: AccessMetadata, _ spec: Spec, createdBy: String) {
         (self.metadata, self.spec, status) = (metadata, spec, Status(createdBy: createdBy))
     }
+
+    /// How the name of a console session's token begins.
+    package static let consolePrefix = "console-"
+
+    /// Whether it was created for one login to the web console.
+    package var isConsoleSession: Bool { metadata.name.hasPrefix(Self.consolePrefix) }
 
     /// `token:TENANT/NAME`, or `token:NAME` for all tenants.
     package var subject: String { "token:" + (metadata.tenant.map { "\($0)/" } ?? "") + metadata.name }

@@ -21,6 +21,23 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol {
         whoAmI(request: request, context: call)
     }
 
+    func logout(request: Covey_V1_WhoAmIRequest, context call: ServerContext) async throws -> Covey_V1_APIToken {
+        guard let token = Caller.acting.token, token.isConsoleSession || token.spec.grantees != nil else {
+            throw CoveyError(.invalid, "this credential is not a session", remedy: "revoke a token with covey token rm")
+        }
+        defer { context.access.invalidate() }
+        try await context.repositories.access.remove(token)
+        return .init(token)
+    }
+
+    func exchange(request: Covey_V1_ExchangeTokenRequest, context call: ServerContext) async throws
+        -> Covey_V1_CreateTokenResponse
+    {
+        let ttl = request.hasTtl ? Duration.milliseconds(try request.ttl.milliseconds("ttl", days: 3650)) : nil
+        let (token, secret) = try await TokenExchange(context: context).token(for: Caller.acting, ttl: ttl)
+        return .with { ($0.token, $0.secret) = (.init(token), secret) }
+    }
+
     func canI(request: Covey_V1_CanIRequest, context call: ServerContext) throws -> Covey_V1_CanIResponse {
         let (permissions, tenant) = (try Permission.parse(request.permission), try Tenant(named: request.tenant))
         return .with { $0.allowed = permissions.allSatisfy { Caller.acting.may($0, in: tenant) } }
@@ -53,12 +70,13 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol {
         if request.token.isEmpty {
             let token = Covey_V1_CreateTokenRequest.with {
                 ($0.tenant, $0.name) = (
-                    request.tenant, "console-\(String(UInt32.random(in: .min ... .max), radix: 36))"
+                    request.tenant, APIToken.consolePrefix + String(UInt32.random(in: .min ... .max), radix: 36)
                 )
                 $0.role = !request.role.isEmpty ? request.role : request.tenant.isEmpty ? Role.clusterAdmin : "admin"
                 $0.ttl = .init(milliseconds: SessionCookie.lifetime.wholeMilliseconds)
             }
             created = try await TokenService(context: context).create(request: token, context: call)
+            AuditedCall.current?.note(result: created.token.name, id: created.token.id)
         }
         let session = SessionCookie(
             token: created.hasToken ? created.secret : request.token, ownsToken: created.hasToken)

@@ -93,11 +93,11 @@ package final class Authenticator: Sendable {
                 return try await caller("token", isThorough) { $0.token(parts) }
             }
             let claims = try await claims(of: text, isThorough ? verify : nil)
-            let (state, subjects) = (
-                try await cache.state(), Set(["user:\(claims.user)"] + claims.groups.map { "group:\($0)" })
-            )
-            let grants = state.grants.filter { subjects.contains($0.subject) }
-            return Caller("user:\(claims.user)", rights: Rights(grants, state, expiresAt: claims.expiresAt))
+            let grantees = ["user:\(claims.user)"] + claims.groups.map { "group:\($0)" }
+            let rights = Rights(of: grantees, try await cache.state(), expiresAt: claims.expiresAt)
+            var caller = Caller("user:\(claims.user)", rights: rights)
+            caller.claims = claims
+            return caller
         }
     }
 
@@ -118,8 +118,17 @@ package final class Authenticator: Sendable {
         guard token.spec.expiresAt > now() else {
             throw CoveyError(.unauthenticated, "the \(noun) expired at \(token.spec.expiresAt)", remedy: remedy)
         }
-        let grant = RoleGrant(subject: token.subject, role: token.spec.role, tenant: token.metadata.tenant)
-        return Caller(token.subject, rights: Rights([grant], state, expiresAt: token.spec.expiresAt))
+        var caller: Caller
+        if let grantees = token.spec.grantees {
+            guard verify != nil else { throw CoveyError(.unauthenticated, "this node accepts no OIDC users") }
+            caller = Caller(
+                token.status.createdBy, rights: Rights(of: grantees, state, expiresAt: token.spec.expiresAt))
+        } else {
+            let grant = RoleGrant(subject: token.subject, role: token.spec.role, tenant: token.metadata.tenant)
+            caller = Caller(token.subject, rights: Rights([grant], state, expiresAt: token.spec.expiresAt))
+        }
+        caller.token = token
+        return caller
     }
 
     private func claims(of jwt: String, _ verify: JWTVerifier?) async throws -> VerifiedClaims {

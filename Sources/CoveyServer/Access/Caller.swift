@@ -16,6 +16,10 @@ package struct Caller: Hashable, Sendable, CustomStringConvertible {
     package var node: NodeID?
     /// What it may do. Nil is everything: the local socket's users, and nodes.
     var rights: Rights?
+    /// The API token that it calls with.
+    var token: APIToken?
+    /// The claims of the JWT that it calls with.
+    var claims: VerifiedClaims?
 
     /// A user of the local socket.
     package init(uid: UInt32) { description = "uid:\(uid)" }

@@ -132,6 +132,8 @@ package enum MethodRules {
         "covey.v1.Kernels/Share": .cluster((.kernel, .change)),
         "covey.v1.Auth/WhoAmI": MethodRule(.authenticated),
         "covey.v1.Auth/Login": MethodRule(.authenticated).audited,
+        "covey.v1.Auth/Logout": MethodRule(.authenticated).audited,
+        "covey.v1.Auth/Exchange": MethodRule(.authenticated).audited,
         "covey.v1.Auth/CanI": MethodRule(.authenticated),
         "covey.v1.Auth/ListPermissions": MethodRule(.authenticated),
         "covey.v1.Auth/CreateLoginURL": MethodRule(.authenticated).audited,

@@ -26,9 +26,20 @@ struct Rights: Hashable, Sendable {
         if permissions[nil] == nil, !tenants.contains(.standard), let first = tenants.first { home = first }
     }
 
+    /// What is granted to a user and groups of the OIDC issuer.
+    init(of grantees: [String], _ state: AccessState, expiresAt: Timestamp) {
+        let subjects = Set(grantees)
+        self.init(state.grants.filter { subjects.contains($0.subject) }, state, expiresAt: expiresAt)
+    }
+
     func allows(_ permission: Permission, in tenant: Tenant?) -> Bool {
         permissions[nil]?.contains(permission) == true
             || !permission.isClusterWide && permissions[tenant]?.contains(permission) == true
+    }
+
+    /// The home tenant of a caller that has no role in `tenant`, or none for all tenants (nil); otherwise nil.
+    func ownTenant(outside tenant: Tenant?) -> Tenant? {
+        permissions[nil] == nil && permissions[tenant] == nil && permissions[home] != nil ? home : nil
     }
 
     /// Whether they include all of `other`.

@@ -33,6 +33,7 @@ struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
             case .failure(let error): response.unreachable[node] = error.message
             }
         }
+        entries = entries.compactMap { shown($0, filter) }
         entries.sort { ($0.time, $0.node, $0.sequence) < ($1.time, $1.node, $1.sequence) }
         response.items = entries.suffix(filter.limit).map { .init($0) }
         return response
@@ -53,6 +54,16 @@ struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
             }
         }
         return .with { $0.items = items.sorted { $0.node < $1.node } }
+    }
+
+    /// A tenant learns that another was denied access to it, but not who, also not by filtering for a subject.
+    private func shown(_ entry: AuditEntry, _ filter: AuditFilter) -> AuditEntry? {
+        guard let own = entry.callerTenant, !Caller.acting.may(Permission(.audit, .read), in: try? Tenant(own)) else {
+            return entry
+        }
+        var entry = entry
+        (entry.subject, entry.source, entry.creator, entry.callerTenant) = ("another tenant", "-", nil, nil)
+        return filter.subject == nil ? entry : nil
     }
 
     /// Each other node's answer, by its name.

@@ -1,11 +1,15 @@
 internal import CoveyAPI
 internal import CoveyModel
+internal import CoveyStore
 internal import CoveySystem
 internal import GRPCCore
 internal import Synchronization
 
 /// Records one call: its start and its result if it changes or uses something, and a denial in any case.
 final class AuditedCall: Sendable {
+    /// The call that is being answered.
+    @TaskLocal static var current: AuditedCall?
+
     private let log: AuditLog
     private let entry: Mutex<AuditEntry>
     private let isRecorded = Atomic(false)
@@ -17,7 +21,13 @@ final class AuditedCall: Sendable {
             AuditEntry(time: log.now(), subject: "unknown", source: source, method: name, result: AuditEntry.started))
     }
 
-    func identify(_ caller: Caller) { entry.withLock { $0.subject = Self.bounded("\(caller)") ?? "" } }
+    func identify(_ caller: Caller) {
+        entry.withLock { entry in
+            entry.subject = Self.bounded("\(caller)") ?? ""
+            entry.creator = caller.token.flatMap { $0.isConsoleSession ? Self.bounded($0.status.createdBy) : nil }
+            entry.callerTenant = caller.rights?.ownTenant(outside: nil)?.description
+        }
+    }
 
     /// Notes what the first message is about.
     func describe(_ message: some Sendable, by caller: Caller, _ rule: MethodRule) {
@@ -28,10 +38,30 @@ final class AuditedCall: Sendable {
         {
             tenant = nil
         }
+        if let message = message as? any TenantChange { tenant = Self.bounded(message.name) }
+        let own = caller.rights?.ownTenant(outside: tenant.flatMap { try? Tenant($0) })
         entry.withLock { entry in
+            entry.callerTenant = own?.description
             (entry.tenant, entry.requestID) = (tenant, Self.bounded(scope?.scopeRequestID))
             entry.resource = Self.bounded(
                 (message as? Covey_V1_PullImageRequest)?.reference ?? (message as? any NamedMessage)?.name)
+        }
+    }
+
+    /// Replaces the request's text with the name and id that the service has found for it.
+    func note(_ found: ResolvedName, _ rule: MethodRule) {
+        guard rule.permissions.contains(where: { $0.kind.rawValue == found.kind }) else { return }
+        entry.withLock { entry in
+            guard entry.resourceID == nil, entry.resource == found.reference else { return }
+            (entry.resource, entry.resourceID) = (Self.bounded(found.name), found.id)
+        }
+    }
+
+    /// Notes the resource that the call has created or changed, unless the request named another, such as its source.
+    func note(result name: String, id: String) {
+        entry.withLock { entry in
+            guard !id.isEmpty, [nil, name, id, APITokenText.prefix + id].contains(entry.resource) else { return }
+            (entry.resource, entry.resourceID) = (Self.bounded(name), id)
         }
     }
 

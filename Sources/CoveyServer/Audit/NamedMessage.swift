@@ -5,6 +5,9 @@ protocol NamedMessage {
     var name: String { get }
 }
 
+/// A request whose name is that of a tenant.
+protocol TenantChange: NamedMessage {}
+
 extension Covey_V1_AttachVolumeRequest: NamedMessage {}
 extension Covey_V1_BuildImageRequest: NamedMessage {}
 extension Covey_V1_ChangeTaskRequest: NamedMessage {}
@@ -13,7 +16,7 @@ extension Covey_V1_CreateNetworkRequest: NamedMessage {}
 extension Covey_V1_CreatePoolRequest: NamedMessage {}
 extension Covey_V1_CreateRoleRequest: NamedMessage {}
 extension Covey_V1_CreateSnapshotRequest: NamedMessage {}
-extension Covey_V1_CreateTenantRequest: NamedMessage {}
+extension Covey_V1_CreateTenantRequest: TenantChange {}
 extension Covey_V1_CreateTokenRequest: NamedMessage {}
 extension Covey_V1_CreateVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: NamedMessage {}
@@ -24,7 +27,7 @@ extension Covey_V1_DeletePoolRequest: NamedMessage {}
 extension Covey_V1_DeleteRoleRequest: NamedMessage {}
 extension Covey_V1_DeleteSnapshotRequest: NamedMessage {}
 extension Covey_V1_DeleteTaskRequest: NamedMessage {}
-extension Covey_V1_DeleteTenantRequest: NamedMessage {}
+extension Covey_V1_DeleteTenantRequest: TenantChange {}
 extension Covey_V1_DeleteTokenRequest: NamedMessage {}
 extension Covey_V1_DeleteVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_DeleteVolumeRequest: NamedMessage {}
@@ -50,8 +53,8 @@ extension Covey_V1_RestartVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_RestoreSnapshotRequest: NamedMessage {}
 extension Covey_V1_ResumeVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_SetDefaultKernelRequest: NamedMessage {}
-extension Covey_V1_SetQuotaRequest: NamedMessage {}
-extension Covey_V1_SetReachRequest: NamedMessage {}
+extension Covey_V1_SetQuotaRequest: TenantChange {}
+extension Covey_V1_SetReachRequest: TenantChange {}
 extension Covey_V1_ShareRequest: NamedMessage {}
 extension Covey_V1_SignalExecRequest: NamedMessage {}
 extension Covey_V1_SnapshotVolumeRequest: NamedMessage {}

@@ -1,6 +1,7 @@
 internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyPKI
+internal import CoveyStore
 internal import CoveySystem
 package import GRPCCore
 internal import GRPCProtobuf
@@ -75,7 +76,7 @@ package struct CallChain: ServerInterceptor {
                 metadata: request.metadata, messages: RPCAsyncSequence(wrapping: messages))
             var contents: StreamingServerResponse<Output>.Contents
             do {
-                contents = try await acting(caller, rule) {
+                contents = try await acting(caller, rule, audited) {
                     try await HostRights.$ofCaller.withValue(rights(of: request.metadata)) {
                         try await next(admitted, context).accepted.get()
                     }
@@ -84,12 +85,13 @@ package struct CallChain: ServerInterceptor {
                 contents = .init(metadata: [:]) { _ in throw other }
             }
             let produce = contents.producer
-            contents.producer = { writer in
+            contents.producer = { plain in
+                let writer = audited.map { RPCWriter(wrapping: AuditedWriter(base: plain, call: $0)) } ?? plain
                 defer { ticket?.close() }
                 do {
                     let trailers = try await untilLeft(context, confirm: type == .unary ? nil : confirm) {
                         do {
-                            return try await acting(caller, rule) { try await produce(writer) }
+                            return try await acting(caller, rule, audited) { try await produce(writer) }
                         } catch let other as OnOtherNode {
                             // A call is forwarded at most once.
                             guard let peers, caller.node == nil else { throw other.refusal }
@@ -115,8 +117,16 @@ package struct CallChain: ServerInterceptor {
         }
     }
 
-    private func acting<T>(_ caller: Caller, _ rule: MethodRule, _ body: () async throws -> T) async throws -> T {
-        try await Caller.$current.withValue(caller) { try await MethodRule.$current.withValue(rule, operation: body) }
+    private func acting<T>(
+        _ caller: Caller, _ rule: MethodRule, _ audited: AuditedCall?, _ body: () async throws -> T
+    ) async throws -> T {
+        try await ResolvedName.$observer.withValue(.init { audited?.note($0, rule) }) {
+            try await AuditedCall.$current.withValue(audited) {
+                try await Caller.$current.withValue(caller) {
+                    try await MethodRule.$current.withValue(rule, operation: body)
+                }
+            }
+        }
     }
 
     private func source(of context: ServerContext) -> String {

@@ -62,6 +62,25 @@ package struct Access: Sendable {
         }
     }
 
+    /// Stores a token that a JWT was exchanged for, and removes those of its tenant that have expired.
+    package func create(exchanged token: APIToken, secret: String) async throws {
+        let tenant = token.metadata.tenant
+        try await change(adding: tenant) { state, draft in
+            let others = state.tokens.filter { $0.metadata.tenant == tenant && $0.spec.grantees != nil }
+            if others.contains(token) { return }
+            let expired = others.filter { $0.spec.expiresAt <= core.now() }
+            // The other half is left to the tenant's administrators.
+            guard others.count - expired.count < Self.limit / 2 else {
+                throw CoveyError(
+                    .exhausted, "a tenant can have at most \(Self.limit / 2) exchanged tokens",
+                    remedy: "use a shorter --ttl, or revoke some with covey token rm", retryable: false)
+            }
+            for other in expired.prefix(64) { draft.delete(KeySpace.token(other.metadata)) }
+            let record = TokenRecord(token: token, digest: TokenRecord.digest(secret))
+            draft.put(KeySpace.token(token.metadata), try TokenRecord.format.encode(record))
+        }
+    }
+
     /// Revokes a token; idempotent.
     package func remove(_ token: APIToken) async throws {
         try await change { state, draft in

@@ -99,6 +99,14 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
     /// A resource by id, name, or unambiguous beginning or end of an id.
     @_semantics("optimize.sil.specialize.generic.never")
     func resolve(_ tenant: Tenant, _ reference: String) async throws -> Loaded<Resource> {
+        let found = try await find(tenant, reference)
+        ResolvedName.observer?.note(
+            ResolvedName(reference: reference, kind: noun, name: found.record.name, id: "\(found.record.id)"))
+        return found
+    }
+
+    @_semantics("optimize.sil.specialize.generic.never")
+    private func find(_ tenant: Tenant, _ reference: String) async throws -> Loaded<Resource> {
         if let id = Identifier<Resource>(reference), try await owner(id) == tenant.description {
             return try await load(tenant.description, id).loaded
         }

@@ -67,7 +67,7 @@ struct ClusterTests {
         let log = try await a.succeed("audit", "ls", "-n", "1000").lines.map {
             $0.split(separator: " ").dropFirst().joined(separator: " ")
         }
-        #expect(log.contains("b uid:0 socket - Tenants/SetQuota default ok"))
+        #expect(log.contains("b uid:0 socket default Tenants/SetQuota default ok"))
         #expect(log.filter { $0.contains("Fork \(far)") }.last?.hasPrefix("c uid:0 socket default") == true)
         #expect(try await c.succeed("audit", "verify").text.ranges(of: "intact").count == 3)
     }

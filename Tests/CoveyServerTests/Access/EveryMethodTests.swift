@@ -24,7 +24,7 @@ struct EveryMethodTests {
     private static let forAnybody: Set = ["Health/Check"]
     private static let forAnyCredential = forAnybody.union([
         "Health/Watch", "ServerReflection/ServerReflectionInfo", "Monitoring/Version", "Auth/WhoAmI", "Auth/Login",
-        "Auth/CanI", "Auth/GetCA", "Auth/ListPermissions", "Auth/CreateLoginURL",
+        "Auth/CanI", "Auth/GetCA", "Auth/ListPermissions", "Auth/CreateLoginURL", "Auth/Logout", "Auth/Exchange",
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",

@@ -92,7 +92,7 @@ struct HostAccessTests {
             Cluster/DeleteToken Tenants/Create Tenants/Get Tenants/List Tenants/Delete Tenants/SetQuota \
             Tenants/SetReach Auth/WhoAmI Auth/Login Auth/CanI Auth/ListPermissions Auth/CreateLoginURL Auth/GetCA \
             Auth/RotateCA Tokens/Create Tokens/List Tokens/Delete Roles/Create Roles/List Roles/Delete Roles/Grant \
-            Roles/Revoke Audit/List Audit/Verify
+            Roles/Revoke Auth/Logout Auth/Exchange Audit/List Audit/Verify
             """, .unrelated
         ),
     ]
@@ -116,7 +116,7 @@ struct HostAccessTests {
             let holding = try await cluster.token("*:* \(permission)")
             try await prepare(cluster, needing: permission)
             let types = try APITypes()
-            try await cluster.stock { client in
+            try await cluster.stock { client async throws in
                 for case (let name, .uses(let requests)) in Self.table {
                     for request in requests {
                         let error = try await call(types.method(name), request, client, lacking)
@@ -150,7 +150,7 @@ struct HostAccessTests {
             try await cluster.addMachine("job") { ($0.volumes, $0.driver) = ([mount], .firecracker) }
             try await cluster.addMachine("own")
             let attach = try APITypes().method("Volumes/Attach")
-            try await cluster.stock { client in
+            try await cluster.stock { client async throws in
                 let request = "name=input&machine=own&path=/v"
                 #expect(try await call(attach, request, client, token)?.code == .permissionDenied)
                 #expect(try await call(attach, request + "&readOnly=true", client, token) == nil)

@@ -30,6 +30,10 @@ function outcome({ result }) {
 }
 
 /** Clients name VMs by ID, which tells a reader little. */
+function subject(entry) {
+  return entry.creator ? `${entry.subject} (${entry.creator})` : entry.subject;
+}
+
 function resource(entry) {
   return vms.value?.get(entry.resource)?.metadata.name ?? entry.resource;
 }
@@ -48,7 +52,7 @@ const auditColumns = [
     })),
     sort: (entry) => Date.parse(entry.time),
   },
-  { title: "Subject", class: "cut", cell: (entry) => entry.subject, sort: (entry) => entry.subject },
+  { title: "Subject", class: "cut", cell: subject, sort: (entry) => entry.subject },
   {
     title: "Result",
     cell: (entry) => badge(entry.result, { ok: "good", denied: "bad", failed: "warn" }[outcome(entry)] ?? "plain"),
@@ -76,7 +80,7 @@ export const auditView = {
       key: (entry) => `${entry.node}/${entry.sequence}`,
       columns: () => auditColumns,
       order: "-Time",
-      text: (entry) => [entry.subject, entry.method, resource(entry), entry.tenant, entry.source, entry.result],
+      text: (entry) => [subject(entry), entry.method, resource(entry), entry.tenant, entry.source, entry.result],
       facet: { name: "result", all: "All results", options: ["ok", "failed", "denied"], of: outcome },
       create: [verify],
       note: () => note(log.value),

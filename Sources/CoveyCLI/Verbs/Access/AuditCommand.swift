@@ -42,7 +42,8 @@ struct AuditListCommand: Verb {
         filter.since = since?.start(now: wallClockTime())
         let (entries, unreachable) = try await global.connect { [filter] in try await $0.listAudit(filter) }
         let columns: [Column<AuditEntry>] = [
-            Column("TIME") { $0.time.inSeconds }, Column("NODE") { $0.node }, Column("SUBJECT") { $0.subject },
+            Column("TIME") { $0.time.inSeconds }, Column("NODE") { $0.node },
+            Column("SUBJECT") { $0.subject + ($0.creator.map { " (\($0))" } ?? "") },
             Column("SOURCE") { $0.source }, Column("TENANT") { $0.tenant ?? "-" }, Column("METHOD") { $0.method },
             Column("RESOURCE") { $0.resource ?? "-" }, Column("RESULT") { $0.result },
         ]

@@ -7,7 +7,7 @@ struct AuthCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "auth", abstract: "Show who you are and what you may do.",
         discussion: "Example: covey auth whoami",
-        subcommands: [WhoAmICommand.self, CanICommand.self, AuthorityCommand.self])
+        subcommands: [WhoAmICommand.self, CanICommand.self, AuthorityCommand.self, ExchangeCommand.self])
 }
 
 /// `covey auth whoami`.
@@ -42,6 +42,29 @@ struct CanICommand: Verb {
         let isAllowed = try await global.connect { try await $0.access.can(text) }
         try global.printed.mutated(["allowed": isAllowed], name: isAllowed ? "yes" : "no")
         return isAllowed ? 0 : 1
+    }
+}
+
+/// `covey auth exchange`.
+struct ExchangeCommand: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "exchange", abstract: "Exchange your JWT for an API token with the same roles, and print it.",
+        discussion: """
+            A call ends when its credential expires. Use this at the start of a CI job that outlasts its JWT.
+
+            Example: covey auth exchange --ttl 2h
+            """)
+
+    @OptionGroup var global: GlobalOptions
+
+    @Option(help: "How long it lasts, up to the daemon's oidc.exchange-hours (default: 1h).")
+    var ttl: DurationArgument?
+
+    func perform() async throws -> Int32 {
+        let (token, secret) = try await global.connect { try await $0.access.exchange(ttl: ttl?.duration) }
+        let fields = ["name": token.metadata.name, "token": secret, "expiresAt": "\(token.spec.expiresAt)"]
+        try global.printed.mutated(fields, name: secret)
+        return 0
     }
 }
 

@@ -1,6 +1,5 @@
 internal import CoveyAPI
 internal import CoveyModel
-internal import CoveyStore
 internal import HTTPTypes
 internal import SwiftProtobuf
 
@@ -33,11 +32,13 @@ struct ConsoleSessions: Sendable {
     }
 
     func delete(_ exchange: HTTPExchange) async throws {
-        if let session = SessionCookie(of: exchange), session.ownsToken,
-            let token = try await context.access.state().token(try APITokenText(session.token))
-        {
-            defer { context.access.invalidate() }
-            try await context.repositories.access.remove(token)
+        if let session = SessionCookie(of: exchange), session.ownsToken {
+            let caller = HTTPCaller(transport: transport, exchange: exchange, authorization: "Bearer \(session.token)")
+            do { try await caller.call(Covey_V1_Auth.Method.Logout.descriptor) { [] } } catch
+                where Problem(error).status == .unauthorized
+            {
+                // The token has expired, or is revoked already.
+            }
         }
         try await exchange.send(json: [:], headers: [.setCookie: SessionCookie.removal(for: exchange)])
     }

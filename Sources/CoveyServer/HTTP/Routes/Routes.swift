@@ -140,6 +140,8 @@ enum Routes {
     private static let access: [Route] = [
         .get("auth/whoami", "Auth/WhoAmI"),
         .post("auth/login", "Auth/Login"),
+        .post("auth/logout", "Auth/Logout"),
+        .post("auth/exchange", "Auth/Exchange"),
         .post("auth/login-url", "Auth/CreateLoginURL"),
         .get("auth/can-i", "Auth/CanI"),
         .get("auth/permissions", "Auth/ListPermissions"),
