@@ -219,6 +219,30 @@ class Standalone(BrowserTest):
         page.keyboard.press("Escape")
         expect(menu_button).to_be_focused()
 
+    def test_an_action_whose_response_is_lost_is_repeated(self) -> None:
+        self.addCleanup(covey, "volume", "rm", "once", check=False)
+        console = self.logged_in()
+        console.allow_errors("Failed to load resource")
+        keys = []
+
+        def lose_first_response(route) -> None:
+            if route.request.method != "POST":
+                return route.continue_()
+            keys.append(route.request.headers["idempotency-key"])
+            response = route.fetch(timeout=0)
+            return route.abort() if len(keys) == 1 else route.fulfill(response=response)
+
+        console.page.route(re.compile(r"/v1/volumes\?"), lose_first_response)
+        console.go("Volumes")
+        console.press("Create volume")
+        console.submit({"Name": "once", "Size": "32M"})
+        expect(console.row("once")).to_be_visible()
+        self.assertEqual(keys, [keys[0]] * 2)
+
+        console.page.route("**/console/lib/dom.js", lambda route: route.abort())
+        console.page.reload()
+        expect(console.page.locator("#app")).to_contain_text("reload this page")
+
     def test_the_page_recovers_from_a_daemon_restart(self) -> None:
         requests = Path(os.environ["COVEY_TEST_REQUESTS"])
         console = self.logged_in()

@@ -8,6 +8,12 @@ export const LIST_LIMIT = 5000;
 /** Routes that belong to no tenant, and refuse the parameter. */
 const WITHOUT_TENANT = /^(session|version|cluster|nodes|tenants|auth\/whoami|audit\/verify)(\/|$)/;
 
+/** Routes on which a repeat with the same `Idempotency-Key` has no second effect. */
+const REPEATABLE = /^(vms|tasks|pools|images|kernels|volumes|networks|snapshots|operations)(\/|$)/;
+
+/** The pauses before each repeat, in milliseconds. */
+const REPEAT_DELAYS = [300, 1000, 3000];
+
 /** Dispatches `unauthenticated` when the daemon rejects the session. */
 export const apiEvents = new EventTarget();
 
@@ -46,10 +52,11 @@ function url(route, query = {}) {
   return result;
 }
 
-async function send(method, route, { query, body, signal, accept = "application/json" }) {
+async function send(method, route, { query, body, signal, key, accept = "application/json" }) {
   const headers = { Accept: accept };
   if (sessionKey()) headers["Covey-Session-Key"] = sessionKey();
   if (body) headers["Content-Type"] = "application/json";
+  if (key) headers["Idempotency-Key"] = key;
   let response;
   try {
     const options = { method, headers, body: JSON.stringify(body), signal, cache: "no-store" };
@@ -65,17 +72,35 @@ async function send(method, route, { query, body, signal, accept = "application/
   throw error;
 }
 
+async function exchange(method, route, options) {
+  const response = await send(method, route, options);
+  const text = await response.text().catch(() => Promise.reject(unreachable()));
+  return text ? JSON.parse(text) : {};
+}
+
 /**
- * Calls a route.
+ * Calls a route, and repeats a change whose connection broke. Chromium aborts its requests whenever a network
+ * interface of its host changes, as when a VM starts.
  * @param {string} method
  * @param {string} route Relative to `/v1/`.
  * @param {{query?: object, body?: object, signal?: AbortSignal}} [options]
  * @returns {Promise<any>} The response's JSON.
  */
 export async function request(method, route, options = {}) {
-  const response = await send(method, route, options);
-  const text = await response.text().catch(() => Promise.reject(unreachable()));
-  return text ? JSON.parse(text) : {};
+  if (method === "GET") return exchange(method, route, options);
+  const key = REPEATABLE.test(route) ? `console-${crypto.getRandomValues(new Uint32Array(4)).join("-")}` : undefined;
+  for (let repeats = 0; ; repeats++) {
+    try {
+      return await exchange(method, route, { ...options, key });
+    } catch (error) {
+      // The first attempt has deleted it.
+      if (repeats > 0 && method === "DELETE" && error.status === 404) return {};
+      if (error.status !== 0) throw error;
+      error.remedy = "the action may have taken effect; check that before you repeat it";
+      if (!key || repeats === REPEAT_DELAYS.length) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, REPEAT_DELAYS[repeats]));
+  }
 }
 
 /** @type {(route: string, query?: object, signal?: AbortSignal) => Promise<any>} */

@@ -60,6 +60,9 @@ final class HTTPExchange: Sendable {
     /// Sends a part of a streamed response, after its head if this is the first.
     func stream(_ bytes: some Sequence<UInt8>, type: String, headers: HTTPFields = [:]) async throws {
         let body = ByteBuffer(bytes: bytes)
+        var headers = headers
+        // Otherwise nginx holds a stream back until its buffer is full.
+        if let name = HTTPField.Name("X-Accel-Buffering") { headers[name] = "no" }
         // Under the lock, so that no other task's part gets in before the head.
         let written = state.withLock { state in
             let first = state == .unanswered ? [responseHead(.ok, type, headers)] : []
