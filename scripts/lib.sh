@@ -117,6 +117,13 @@ need_monitoring_tools() {
 need_web_tools() {
     need_python_tools web playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 \
         websockets==17.4
+    # Installing nginx would start a service.
+    [ -x .build/nginx/usr/sbin/nginx ] && return
+    say "download nginx"
+    apt-cache show nginx >/dev/null 2>&1 || apt-get update -qq
+    mkdir -p .build/nginx
+    (cd .build/nginx && apt-get -qq -o APT::Sandbox::User=root download nginx && dpkg-deb -x nginx_*.deb . &&
+        rm nginx_*.deb) || fail "nginx could not be downloaded" "apt-get update"
 }
 
 # Passes a build's output on, and adds its latest step every 30 seconds, also while one step takes minutes.

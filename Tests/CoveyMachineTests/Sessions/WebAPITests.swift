@@ -14,7 +14,7 @@ struct WebAPITests {
         try #require(outcome.code == 0, "\(outcome.error)")
     }
 
-    @Test("the manual's examples on loopback; pulls, terminals, files and imports over TLS")
+    @Test("the manual's examples on loopback and its nginx block; pulls, terminals, files and imports over TLS")
     func realVMs() async throws {
         try await TestNetwork.with { network in
             let registry = try await TestRegistry(in: network)
@@ -24,6 +24,7 @@ struct WebAPITests {
             }
             try await TestHost.with(configuration: configuration("127.0.0.1"), in: network, kernel: true) { host in
                 try await Self.run("examples.py", on: host)
+                try await Self.run("reverse_proxy.py", on: host)
                 try await host.stopDaemon()
                 let store = host.etcd.map { "store: \($0.address())\n" } ?? ""
                 try host.configure(configuration("198.51.100.2") + store)

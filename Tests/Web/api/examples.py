@@ -29,7 +29,7 @@ def read_examples():
             section = heading
         elif language == "text":
             examples[-1].output = code
-        elif language != "yaml":
+        elif language not in ("yaml", "nginx"):
             assert language in ("sh", "python"), f"{section}: nothing runs a block of {language!r}"
             examples.append(Example(section, language, code))
     return examples
