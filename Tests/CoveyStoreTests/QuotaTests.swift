@@ -128,8 +128,9 @@ extension Fixture {
         }
         try await expect(.images, 0) { try await image("first") }
         try await fixture.limit([.storage: 100])
-        try await repositories.images.updateStatus(try await image("first").metadata.id) {
-            $0.allocated = ByteCount(150)
+        let first = try await image("first").metadata.id
+        try await expect(.storage, 100) {
+            try await repositories.images.updateStatus(first) { $0.allocated = ByteCount(150) }
         }
         #expect(try await fixture.usage()[.storage] == 150)
         try await expect(.storage, 100) { try await image("second") }

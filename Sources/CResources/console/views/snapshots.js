@@ -27,7 +27,7 @@ const actions = [
   },
   {
     label: "Revert its VM",
-    needs: ["snapshot:use", "vm:change"],
+    needs: ["snapshot:use", "vm:change", "vm:delete", "vm:use"],
     when: (snapshot) => isReady(snapshot) && sourceVM(snapshot),
     run: ({ metadata, spec }) => ask({
       title: `Revert ${spec.machine.name} to ${metadata.name}?`,

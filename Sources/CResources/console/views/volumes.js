@@ -36,7 +36,7 @@ const create = {
 const actions = [
   {
     label: "Attach",
-    needs: ["volume:use", "vm:change"],
+    needs: ["volume:use", "vm:change", "vm:use"],
     run: ({ metadata }) => ask({
       title: `Attach ${metadata.name}`,
       fields: [
@@ -56,7 +56,7 @@ const actions = [
   },
   {
     label: "Detach",
-    needs: ["volume:use", "vm:change"],
+    needs: ["volume:use", "vm:change", "vm:use"],
     when: (volume) => volume.spec.attachments.length > 0,
     run: ({ metadata, spec }) => ask({
       title: `Detach ${metadata.name}?`,
