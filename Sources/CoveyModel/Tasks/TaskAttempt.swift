@@ -29,7 +29,7 @@ package struct AttemptResult: Hashable, Codable, Sendable {
     package enum Outcome: String, Codable, Sendable, CaseIterable {
         /// The command exited with 0.
         case succeeded
-        /// The command exited with another code.
+        /// The command exited with another code, or its files could not be collected.
         case failed
         /// The command was killed after the task's timeout.
         case timedOut
@@ -45,7 +45,7 @@ package struct AttemptResult: Hashable, Codable, Sendable {
 
     /// The kind of end.
     package var outcome: Outcome
-    /// The command's exit code; 124 after a timeout.
+    /// The command's exit code; 124 after a timeout, and 125 instead of 0 if a path was not collected.
     package var exitCode: Int32?
     /// What happened, unless the exit code says all.
     package var message: String?
@@ -55,6 +55,20 @@ package struct AttemptResult: Hashable, Codable, Sendable {
     /// Puts the parts together.
     package init(_ outcome: Outcome, exitCode: Int32? = nil, message: String? = nil) {
         (self.outcome, self.exitCode, self.message) = (outcome, exitCode, message.map { String($0.prefix(500)) })
+    }
+
+    /// The paths that could not be collected.
+    package var missing: [CollectedPath] { files.filter { $0.error != nil } }
+
+    /// Adds what was collected. An attempt with a missing path has not succeeded.
+    package mutating func keep(_ collected: [CollectedPath]) {
+        let missing = collected.filter { $0.error != nil }.map(\.path).joined(separator: ", ")
+        if outcome == .succeeded, !missing.isEmpty {
+            self = Self(
+                .failed, exitCode: 125,
+                message: "the command exited with code 0, but Covey could not collect \(missing)")
+        }
+        files = collected
     }
 
     /// The result of an attempt whose VM is deleted before its command has had one.

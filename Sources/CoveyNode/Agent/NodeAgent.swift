@@ -127,7 +127,9 @@ package final class NodeAgent: Sendable {
                     wake(listing.items, &group)
                 case .updated(let machine):
                     await networks.changed(machine)
-                    serve(machine.metadata.id, &group).post(Reconcile())
+                    let vm = serve(machine.metadata.id, &group)
+                    vm.post(Reconcile())
+                    vm.run?.interruptIfDue(for: machine, clock: node.clock)
                 case .removed(let id):
                     await networks.removed(id)
                     workersChanged.notify()
@@ -177,6 +179,10 @@ package final class NodeAgent: Sendable {
 
     /// Records of machines that cannot be read.
     package var setAside: [SetAside] { unreadable.withLock { $0 } }
+
+    func imageConfiguration(of machine: VirtualMachine) async throws -> ImageConfiguration {
+        try await services.artifacts.imageConfiguration(of: machine)
+    }
 
     var allWorkers: [MachineAccess] { workers.withLock { Array($0.values) } }
 

@@ -44,7 +44,7 @@ struct Attempt: Sendable {
         }
         // A command that is ended by its VM's shutdown has not finished its work, whatever its exit code.
         guard let machine = try await undisturbed(run) else { return false }
-        if result.outcome != .lost { result.files = try await collect(from: machine) }
+        if result.outcome != .lost { result.keep(try await collect(from: machine)) }
         if result.files.contains(where: { $0.error != nil }), try await undisturbed(run) == nil { return false }
         return try await save(result)
     }
@@ -71,8 +71,9 @@ struct Attempt: Sendable {
         // The guest forgets a command whose end has been recorded, and would run it again.
         var code = isOpen ? nil : try await vm.pool.run { try journal.ending() }
         if code == nil {
-            let channel = try await agent.exec(
-                vm.id, GuestExecRequest(id: TaskAssignment.exec, program: assignment.program))
+            var request = GuestExecRequest(id: TaskAssignment.exec, program: assignment.program)
+            request.isCommand = true
+            let channel = try await agent.exec(vm.id, request)
             try vm.faults.reach("task.started")
             code = try await withThrowingTaskGroup(of: Int32?.self) { group in
                 group.addTask { try await channel.waitForExit() }
@@ -90,11 +91,14 @@ struct Attempt: Sendable {
         return AttemptResult(code == 0 ? .succeeded : .failed, exitCode: code)
     }
 
-    /// Sends SIGTERM at the deadline, and SIGKILL after the VM's stop timeout. Returns if the command survives both.
+    /// Sends the stop signal at the deadline, and SIGKILL after the stop timeout. Returns if the command survives both.
     private func enforce(_ deadline: Timestamp, marker: String) async throws -> Int32? {
         try await vm.clock.sleep(max(deadline.since(vm.clock.now()), .zero))
         try await vm.pool.run { try writeFileAtomically(marker, []) }
-        for (signal, grace) in [(SIGTERM, try await vm.store.load().spec.stopTimeout), (SIGKILL, .seconds(5))] {
+        let machine = try await vm.store.load()
+        let image = try await agent.imageConfiguration(of: machine)
+        let stopSignal = (machine.spec.runtime?.stopSignal ?? image.stopSignal).flatMap(LinuxSignal.number) ?? SIGTERM
+        for (signal, grace) in [(stopSignal, machine.spec.stopTimeout), (SIGKILL, .seconds(5))] {
             do {
                 try await withDeadline(.seconds(10), "signalling the command") {
                     try await agent.signal(vm.id, exec: TaskAssignment.exec, signal)

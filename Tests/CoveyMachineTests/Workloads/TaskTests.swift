@@ -20,7 +20,7 @@ struct TaskTests {
         let host = try await TestHost.current()
         try writeFileAtomically("\(host.folder)/in", Array("input\n".utf8), mode: 0o644)
         let script =
-            "mkdir out; cp /in out/copy; echo $A $COVEY_TASK_ATTEMPT $PWD $(id -u); echo e >&2; exit $((COVEY_TASK_ATTEMPT + 2))"
+            "mkdir out; cp /in out/copy; echo $A $COVEY_TASK_ATTEMPT $PWD $(id -u); echo e >/proc/1/fd/2; exit $((COVEY_TASK_ATTEMPT + 2))"
         let run = try await host.run(
             "task", "run", "--name", "job", "--retries", "1", "--retry-delay", "0s", "-e", "A=a", "-w", "/tmp", "-u",
             "7",
@@ -29,6 +29,7 @@ struct TaskTests {
             limit: .seconds(180))
         #expect(
             run.code == 4 && run.lines == ["a 1 /tmp 7", "a 2 /tmp 7"] && run.error.contains("attempt 2"), "\(run)")
+        #expect(run.error.contains("cannot collect /absent"), "\(run)")
         #expect(try await host.succeed("ps", "-aq").lines == [])
         let first = try await host.succeed("task", "logs", "--attempt", "1", "job")
         #expect(first.text == "a 1 /tmp 7\n" && first.error == "e\n")
@@ -90,6 +91,9 @@ struct TaskTests {
         try await host.succeed("task", "cp", "all", "\(host.folder)/all")
         #expect(try readText("\(host.folder)/all/2/i") == "2 a warm\n")
         #expect(try await host.succeed("pool", "inspect", "ci", "-o", "json").decoded(as: Pool.self).status.hits >= 1)
+        try await collecting(host)
+        try await host.succeed("run", "-d", "--rm", "--name", "brief", "--pool", "ci", "true")
+        try await eventually("the daemon removes it", within: .seconds(90)) { try await host.isGone("brief") }
         let client = try Child(
             [host.programs.covey, "task", "run", "--name", "long", "--pool", "ci", "sh", "-c", "echo up; sleep 999"],
             environment: ["COVEY_HOST": host.socket], log: "\(host.folder)/client.log")
@@ -105,6 +109,25 @@ struct TaskTests {
         try await host.succeed("task", "rm", "all", "first", "long")
         try await host.succeed("pool", "rm", "ci")
         try await host.succeed("snapshot", "rm", "warm")
+    }
+
+    /// A missing path fails a task, and paths with the same name are not copied over each other.
+    private func collecting(_ host: TestHost) async throws {
+        let run = try await host.run(
+            "task", "run", "--name", "partial", "--pool", "ci", "--collect", "/a/out", "--collect", "/missing",
+            "--collect", "/b/.", "sh", "-c", "mkdir -p /a/out /b/out; echo A >/a/out/r; echo B >/b/out/r",
+            limit: .seconds(180))
+        let (wait, list) = (try await host.run("task", "wait", "partial"), try await host.succeed("task", "ls"))
+        for outcome in [run, wait] {
+            #expect(outcome.code == 125 && outcome.error.contains("cannot collect /missing"), "\(outcome)")
+        }
+        #expect(list.lines.contains { $0.hasPrefix("partial") && $0.contains("failed") && $0.contains("/missing") })
+        let clash = try await host.run("task", "cp", "partial", "\(host.folder)/clash")
+        #expect(clash.code == 4 && clash.error.contains("/a/out and /b/."), "\(clash)")
+        #expect(try listFolder("\(host.folder)/clash") == [])
+        try await host.succeed("task", "cp", "partial:/a/out", "\(host.folder)/clash")
+        #expect(try readText("\(host.folder)/clash/out/r") == "A\n")
+        try await host.succeed("task", "rm", "partial")
     }
 
     @Test("each line of a JSON log is an object, and those of a call have its request id")

@@ -10,7 +10,8 @@ struct TaskCopyCommand: Verb {
         commandName: "cp", abstract: "Copy the files that a task has collected.",
         discussion: """
             TASK:PATH copies one of its --collect paths, as `covey cp` would. TASK alone copies all of them into a \
-            directory. Each task of an array gets a subdirectory that is named by its index.
+            directory. Each task of an array gets a subdirectory that is named by its index. Paths that would overwrite each \
+            other, such as /a/out and /b/out, must be copied one by one.
 
             Example: covey task cp build:/out ./out
             """)
@@ -58,6 +59,7 @@ struct TaskCopyCommand: Verb {
         -> Int32
     {
         let (id, attempt) = (task.metadata.id, try task.attempt(attempt))
+        if paths.count > 1 { try await refuseClash(of: task, attempt, in: target, client) }
         return try await forEach(paths) { path in
             _ = try task.index(ofCollected: path, in: attempt)
             guard target != "-" else {
@@ -67,10 +69,46 @@ struct TaskCopyCommand: Verb {
                 }
             }
             if self.path == nil || target != destination { try makeFolder(target, mode: 0o777) }
-            let copying = Copying(
-                client: client, progress: CopyProgress(quiet: true), isExact: false, followsLink: false, user: nil)
-            try await copying.unpack(to: target) { write in
-                try await client.taskFile(id, attempt: attempt.number, path: path, output: write)
+            try await unpack(path, of: task, attempt, to: target, client)
+        }
+    }
+
+    private func unpack(
+        _ path: String, of task: BatchTask, _ attempt: TaskAttempt, to target: String, _ client: CoveyClient
+    ) async throws {
+        let copying = Copying(
+            client: client, progress: CopyProgress(quiet: true), isExact: false, followsLink: false, user: nil)
+        try await copying.unpack(to: target) { write in
+            try await client.taskFile(task.metadata.id, attempt: attempt.number, path: path, output: write)
+        }
+    }
+
+    /// Errors: ``ErrorCode/conflict`` if two collected paths would create the same entry of `target`.
+    private func refuseClash(of task: BatchTask, _ attempt: TaskAttempt, in target: String, _ client: CoveyClient)
+        async throws
+    {
+        var owners: [String: String] = [:]
+        for path in (attempt.result?.files ?? []).filter({ $0.error == nil }).map(\.path) {
+            var names = path.split(separator: "/").suffix(1).map(String.init)
+            if names == [] || names == ["."] || names == [".."] {
+                // Only the archive knows which entries such a path creates.
+                let scratch = "\(target)/.covey-\(CoveyClient.requestID())"
+                for directory in [target, scratch] { try makeFolder(directory, mode: 0o777) }
+                var failure: (any Error)?
+                do {
+                    try await unpack(path, of: task, attempt, to: scratch, client)
+                    names = try listFolder(scratch)
+                } catch { failure = error }
+                try removeTree(scratch)
+                if let failure { throw failure }
+            }
+            for name in names {
+                guard let other = owners.updateValue(path, forKey: name),
+                    other.split(separator: "/") != path.split(separator: "/")
+                else { continue }
+                throw CoveyError(
+                    .conflict, "\(other) and \(path) would both be copied to \(target)/\(name)",
+                    remedy: "copy each to its own destination: covey task cp \(source):\(path) DESTINATION")
             }
         }
     }

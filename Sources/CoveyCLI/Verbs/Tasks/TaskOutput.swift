@@ -25,6 +25,7 @@ final class TaskOutput: Sendable {
             }
             do {
                 let child = try await followAttempts(try await client.task("\(task.metadata.name).\(index)"))
+                child.reportMissing()
                 if child.status.phase == .failed { note(child, child.status.message) }
             } catch let error as CoveyError where error.code == .notFound { note(task, error.message) }
         }

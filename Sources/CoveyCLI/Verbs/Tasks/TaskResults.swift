@@ -13,11 +13,24 @@ extension BatchTask {
         }
         if let next = status.nextRun { parts.append("next at \(next.inSeconds)") }
         if let message = status.message, status.reason != "ChildrenFailed" { parts.append(message) }
+        let unnamed = missing.map(\.path).filter { status.message?.contains($0) != true }
+        if !unnamed.isEmpty { parts.append("not collected: \(unnamed.joined(separator: " "))") }
         return parts.isEmpty ? "-" : parts.joined(separator: ", ")
+    }
+
+    /// The paths that its last attempt could not collect.
+    private var missing: [CollectedPath] { status.attempts.last?.result?.missing ?? [] }
+
+    /// Says on standard error why each missing path was not collected.
+    func reportMissing() {
+        for file in missing {
+            Standard.error("covey: task \(metadata.name): cannot collect \(file.path): \(file.error ?? "")\n")
+        }
     }
 
     /// Returns the exit code for its result, and explains one that is not the command's own.
     func reportResult() -> Int32 {
+        reportMissing()
         if status.phase == .succeeded { return 0 }
         let result = ["CommandFailed", "TimedOut"].contains(status.reason) ? status.attempts.last?.result : nil
         if result == nil || result?.message != nil {
