@@ -29,6 +29,8 @@ struct ProgramRelay: Sendable {
     let terminal: Bool
     /// What leaves a program with a terminal.
     var detachKeys = DetachKeys.usual
+    /// Whether SIGHUP is for a program without a terminal, instead of leaving it.
+    var forwardsHangup = false
     /// Whether what comes first was said before.
     var replays = false
 
@@ -111,7 +113,10 @@ struct ProgramRelay: Sendable {
 
     /// Without a terminal of this process, or with nothing typed into it.
     private func plain(_ streams: StandardStreams, _ run: @escaping Call) async throws -> End {
-        let caught = SignalStream([SIGINT, SIGTERM, SIGHUP] + (terminal ? [SIGWINCH] : []))
+        // Under nohup a hangup must not reach the program.
+        let forwardsHangup = forwardsHangup && !terminal
+        let hangup = forwardsHangup && SignalStream.isIgnored(SIGHUP) ? [] : [SIGHUP]
+        let caught = SignalStream([SIGINT, SIGTERM] + hangup + (terminal ? [SIGWINCH] : []))
         defer { caught.stop() }
         let (control, feed) = AsyncStream<ExecInput>.makeStream(bufferingPolicy: .bufferingNewest(64))
         let progress = Progress(replays: false)
@@ -138,10 +143,10 @@ struct ProgramRelay: Sendable {
                     }
                     guard progress.started.withLock({ $0 }) else { return End.gaveUp }
                     let times = progress.asked.withLock { asked in
-                        asked += 1
+                        if number != SIGHUP { asked += 1 }
                         return asked
                     }
-                    if times > 1 || number == SIGHUP { return End.left(byKeys: false) }
+                    if times > 1 || number == SIGHUP && !forwardsHangup { return End.left(byKeys: false) }
                     feed.yield(.signal(number))
                 }
                 return nil

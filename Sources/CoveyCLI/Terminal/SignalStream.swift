@@ -23,6 +23,14 @@ struct SignalStream: Sendable {
         func cancel() { for source in list { source.cancel() } }
     }
 
+    /// Whether this process ignores a signal that no stream has taken over.
+    static func isIgnored(_ number: Int32) -> Bool {
+        let previous = signal(number, SIG_IGN)
+        _ = signal(number, previous)
+        // Function pointers cannot be compared; both are addresses of the same size.
+        return unsafeBitCast(previous, to: Int.self) == unsafeBitCast(SIG_IGN, to: Int.self)
+    }
+
     /// Ends the stream and gives the signals back.
     func stop() { continuation.finish() }
 

@@ -137,11 +137,11 @@ extension CoveyClient {
     /// Runs a program in a machine with the caller's terminal and streams. Returns its exit code, or that of a user who
     /// left it running.
     func relay(
-        _ program: Program, in vm: String, _ detachKeys: DetachKeys
+        _ program: Program, in vm: String, _ detachKeys: DetachKeys, id: String = CoveyClient.requestID()
     ) async throws -> (code: Int32, goesOn: Bool) {
         let relay = ProgramRelay(
-            interactive: program.standardInput, terminal: program.terminal, detachKeys: detachKeys)
-        let id = CoveyClient.requestID()
+            interactive: program.standardInput, terminal: program.terminal, detachKeys: detachKeys, forwardsHangup: true
+        )
         let end = try await relay.relay { source, output in
             try await exec(vm, program, size: relay.size, id: id, source: source, output: output)
         }

@@ -92,7 +92,7 @@ struct MachineRun: Action {
     ) async throws -> Int32 {
         let id = made.metadata.id.description
         guard made.spec.program != nil else { return try await followConsole(client, made) }
-        let relay = ProgramRelay(interactive: interactive, terminal: tty, detachKeys: detachKeys)
+        let relay = ProgramRelay(interactive: interactive, terminal: tty, detachKeys: detachKeys, forwardsHangup: true)
         let end: ProgramRelay.End
         do {
             end = try await relay.relay { source, output in
