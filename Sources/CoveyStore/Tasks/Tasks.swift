@@ -78,6 +78,27 @@ package struct Tasks: Sendable {
     /// The tasks of a tenant, or of all (nil). It reads every record.
     package func list(_ tenant: Tenant? = nil) async throws -> Listing<BatchTask> { try await table.list(tenant) }
 
+    /// Errors: ``ErrorCode/conflict`` if an unfinished task or a schedule needs a volume, a network or a snapshot.
+    package func checkUnused<Kind>(_ resource: Metadata<Kind>, kind: String) async throws {
+        let id = resource.id.description
+        let users = try await table.list(nil, mention: id).items.filter { task in
+            let machine = task.spec.machine
+            let needed =
+                machine.volumes.map(\.volumeID?.description) + machine.networks.map(\.networkID?.description)
+                + [task.spec.snapshot?.description]
+            return !task.status.phase.isFinal && needed.contains(id)
+        }
+        guard !users.isEmpty else { return }
+        // A parent's name sorts before those of its children.
+        guard let name = users.filter({ $0.metadata.tenant == resource.tenant }).map(\.metadata.name).min() else {
+            throw CoveyError.usedByOtherTenant(kind, resource.name)
+        }
+        throw CoveyError(
+            .conflict, "\(kind) \(resource.name) is used by task \(name)",
+            remedy: "wait for the task, or cancel it: covey task cancel \(name)",
+            resource: ResourceReference(kind, resource.name))
+    }
+
     /// Some of the submitted tasks, or of the children of one, by name. `next` is the `token` of the rest, or empty.
     package func page(_ tenant: Tenant, parent: String?, token: String, limit: Int) async throws
         -> (tasks: [BatchTask], next: String)

@@ -44,6 +44,41 @@ import Testing
         }
     }
 
+    @Test("a volume, network or snapshot that an unfinished task needs is not removed")
+    func uses() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            let (repositories, node) = (cluster.repositories, cluster.hosts[0].id)
+            let volume = try await repositories.volumes.create(
+                .standard, name: "v", spec: VolumeSpec(size: .mebibytes(16)), node: node, requestID: "v")
+            let network = try await repositories.networks.create(
+                .standard, NetworkRequest(name: "n", block: AddressBlock("10.1.0.0/16")), requestID: "n")
+            var source = MachineRequest(image: "base")
+            (source.name, source.noStart, source.networks) = ("source", true, [])
+            let machine = try await cluster.local { [source] in try await $0.createMachine(source) }.subject
+            try await repositories.machines.writer(for: machine.metadata.id, on: node).updateStatus { status in
+                (status.phase, status.runGeneration) = (.stopped, 1)
+            }
+            let snapshot = try await repositories.snapshots.create(
+                of: machine.metadata.id, name: "s", drivers: [.qemu], requestID: "s")
+            var spec = TaskSpec(program: Program(arguments: ["true"]), machine: MachineSpec(image: "base"))
+            spec.machine.volumes = [
+                VolumeMount(volume: "v", volumeID: volume.volume.metadata.id, path: "/v", readOnly: false)
+            ]
+            spec.machine.networks = [NetworkAttachment(network: "n", networkID: network.metadata.id)]
+            (spec.snapshot, spec.options.schedule) = (snapshot.snapshot.metadata.id, TaskSchedule(cron: "@daily"))
+            _ = try await repositories.tasks.create(.standard, name: "nightly", spec: spec, requestID: "t")
+            let errors = [
+                await failure { try await cluster.local { try await $0.deleteVolume("v") } },
+                await failure { try await cluster.local { try await $0.deleteNetwork("n") } },
+                await failure { try await cluster.local { try await $0.deleteSnapshot("s") } },
+            ]
+            for error in errors {
+                #expect(error?.code == .conflict && error?.message.contains("task nightly") == true, "\(error as Any)")
+            }
+        }
+    }
+
     @Test("a submission is idempotent, keeps its image and kernel, and belongs to its tenant")
     func submission() async throws {
         try await TestCluster.with { cluster in
