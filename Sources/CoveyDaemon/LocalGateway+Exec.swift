@@ -11,17 +11,21 @@ extension LocalGateway {
     ) async throws {
         try await check(node, machine)
         let id = machine.metadata.id
-        try await agent.holding(id, exec: command.id) { try await run(command, in: id, input: input, output: output) }
+        try await agent.holding(id, exec: command.id) {
+            try await run(command, in: machine, input: input, output: output)
+        }
     }
 
     private func run(
-        _ command: ExecCommand, in id: MachineID, input: ExecInputs,
+        _ command: ExecCommand, in machine: VirtualMachine, input: ExecInputs,
         output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws {
+        let id = machine.metadata.id
         let size = command.size.map { guestSize($0) } ?? GuestTerminalSize()
-        let request = GuestExecRequest(
+        var request = GuestExecRequest(
             id: command.id, program: command.program, terminalSize: size,
             overflow: command.detach ? .blockWhileAttached : .block)
+        request.isCommand = machine.spec.commandExec == command.id
         // A process with a terminal is a session: it outlives the client, who comes back with attach.
         let hangsUp = !command.detach && !command.program.terminal
         var started: ExecChannel?

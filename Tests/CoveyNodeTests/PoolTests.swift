@@ -1,3 +1,4 @@
+import CoveyGuestProtocol
 import CoveyModel
 import CoveyNetwork
 import CoveyNode
@@ -27,6 +28,36 @@ import Testing
     private func waiting(_ rig: Rig, _ pool: Pool) async throws -> [VirtualMachine] {
         try await rig.repositories.machines.list(node: rig.node).items.filter {
             $0.spec.pool == pool.metadata.id && $0.status.phase == .paused
+        }
+    }
+
+    @Test("the daemon deletes a VM of --rm when its command has exited, or never comes", arguments: [true, false])
+    func removed(runsCommand: Bool) async throws {
+        try await Rig.with { rig in
+            let time = ManualTime()
+            let agent = try rig.start(clock: time.node)
+            let pool = try await pool(rig, size: 1)
+            try await rig.eventually("one waits") { try await waiting(rig, pool).count == 1 }
+            var claim = PoolClaim(removeWhenStopped: true)
+            claim.commandExec = "job"
+            let taken = try #require(try await rig.repositories.pools.take(pool, as: "mine", claim, requestID: "t"))
+            let id = taken.machine.metadata.id
+            _ = try await rig.wait(taken.operation)
+            func pass(_ limit: Int) async throws -> Bool {
+                for _ in 0..<limit {
+                    time.clock.advance(by: .seconds(10))
+                    agent.lookAtAll()
+                    try await Task.sleep(for: .milliseconds(5))
+                    if try await ifFound({ try await rig.repositories.machines.get(id) }) == nil { return true }
+                }
+                return false
+            }
+            if runsCommand {
+                _ = try await agent.exec(id, GuestExecRequest(id: "job", program: Program(arguments: ["sleep"])))
+                #expect(try await !pass(30))
+                try await agent.signal(id, exec: "job", 15)
+            }
+            #expect(try await pass(10_000))
         }
     }
 

@@ -39,6 +39,7 @@ extension Covey_V1_TakeFromPoolRequest {
         (removeWhenStopped, labels, environment) = (claim.removeWhenStopped, claim.labels, claim.environment)
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
+        if let exec = claim.commandExec { commandExec = exec }
     }
 }
 
@@ -49,5 +50,6 @@ extension PoolClaim {
         (labels, environment) = (message.labels, message.environment)
         if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
+        if message.hasCommandExec { commandExec = message.commandExec }
     }
 }

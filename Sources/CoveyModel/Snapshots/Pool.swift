@@ -81,13 +81,15 @@ package struct PoolClaim: Hashable, Sendable {
     package var ttl: Duration?
     /// Replaces the snapshot's egress policy.
     package var egress: EgressPolicy?
+    /// See ``MachineSpec/commandExec``.
+    package var commandExec: String?
 
     /// A claim that changes nothing else.
     package init(removeWhenStopped: Bool = false) { self.removeWhenStopped = removeWhenStopped }
 
     /// Changes a spec, except for its expiry.
     package func apply(to spec: inout MachineSpec) {
-        spec.removeWhenStopped = removeWhenStopped
+        (spec.removeWhenStopped, spec.commandExec) = (removeWhenStopped, commandExec)
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
     }

@@ -51,6 +51,7 @@ extension MachineWorker {
             WarmUpHook(vm: vm),
             boot,
             expiry,
+            CommandExecHook(vm, channels: channels),
             IdleHook(vm, networks: networks, visits: services.visits),
             schedule,
             EscalationHook(vm: vm, peers: host.peers),

@@ -37,22 +37,7 @@ struct TaskSubmission {
         else {
             throw CoveyError(.invalid, "a task needs exactly one of an image, a snapshot and a pool")
         }
-        let foreign = [
-            ("a terminal or standard input", vm.program?.terminal == true || vm.program?.standardInput == true),
-            ("a restart policy", vm.restart != nil), ("an expiry", vm.ttl != nil || vm.idleStop != nil),
-            (
-                "a health or ready check",
-                vm.health != nil || vm.imageHealth != nil || vm.ready != nil || vm.readyProbe != nil
-            ),
-            ("options for host reboots", vm.startAtBoot || vm.onHostShutdown != nil),
-            ("a VM that is protected or not started", vm.protected || vm.noStart),
-            ("a failover policy", vm.placement.onPartition != nil || vm.placement.replicateMilliseconds != nil),
-        ]
-        if let (what, _) = foreign.first(where: \.1) {
-            throw CoveyError(
-                .invalid, "a task cannot have \(what)",
-                remedy: "omit it: each attempt has a VM of its own, and a lost one is retried")
-        }
+        try RunMethod.task.check(vm)
         guard request.after.count <= TaskOptions.listLimit else {
             throw CoveyError(
                 .invalid, "a task can run after at most \(TaskOptions.listLimit) others",
@@ -93,16 +78,7 @@ struct TaskSubmission {
         let (wish, kind) = (request.machine, request.pool == nil ? Permission.Kind.snapshot : .pool)
         try Caller.acting.require(Permission(kind, .use), in: tenant, for: "a task from a \(kind.rawValue)")
         var program = try program()
-        var allowed = MachineRequest(image: "")
-        (allowed.name, allowed.labels, allowed.program) = (wish.name, wish.labels, wish.program)
-        (allowed.environment, allowed.placement) = (wish.environment, wish.placement.inherited ?? Placement())
-        allowed.runtimeOptions.user = wish.runtime?.user
-        allowed.runtimeOptions.workingDirectory = wish.runtime?.workingDirectory
-        guard wish == allowed else {
-            throw CoveyError(
-                .invalid, "the VM of a task from a \(kind.rawValue) is configured by the snapshot",
-                remedy: "of the VM options, use only --env, --user, --workdir, --priority and --preemptible")
-        }
+        try RunMethod.taskFromSnapshot.check(wish)
         try context.validation.check(labels: wish.labels)
         try wish.placement.check()
         program.environment.merge(wish.environment) { own, _ in own }

@@ -193,6 +193,7 @@ extension PoolClaim {
         let options =
             labels.map { "label \($0)=\($1)" } + environment.map { "env \($0)=\($1)" }
             + [ttl.map { "ttl \($0.wholeMilliseconds)" }, egress.map { "egress \($0)" }].compactMap(\.self)
-        return ["\(removeWhenStopped)"] + options.sorted()
+        let command = commandExec.map { ["command \($0)"] } ?? []
+        return ["\(removeWhenStopped)"] + options.sorted() + command
     }
 }

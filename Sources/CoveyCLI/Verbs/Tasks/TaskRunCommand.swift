@@ -23,6 +23,8 @@ struct TaskRunCommand: Verb {
 
     @Option(help: "Name of the task (default: generated).") var name: String?
     @Option(.labels, short: "l", note: "Use KEY=VALUE.") var label: [KeyValue] = []
+    @Option(.description) var description: String?
+    @Flag(.cold) var cold = false
     @Flag(name: .shortAndLong, help: "Print the task's name instead of waiting for it.") var detach = false
     @Option(help: "Restore each VM from this snapshot, instead of using an image.") var snapshot: String?
     @Option(help: "Take each VM from this pool, instead of using an image.") var pool: String?
@@ -45,7 +47,8 @@ struct TaskRunCommand: Verb {
 
     struct Options: ParsableArguments, Sendable {
         @Option(help: "Kill the command after this time in each attempt, such as 30m.") var timeout: DurationArgument?
-        @Option(help: "Time between SIGTERM and SIGKILL at a timeout (default: 10s).") var stopTimeout: GracePeriod?
+        @Option(.stopSignal) var stopSignal: String?
+        @Option(help: "Time between the stop signal and SIGKILL (default: 10s).") var stopTimeout: GracePeriod?
         @Option(help: "Run a command that fails again, up to this many times.") var retries = 0
         @Option(help: "Pause before the first retry; it doubles with each (default: 1s).") var retryDelay:
             DurationArgument?
@@ -99,7 +102,8 @@ struct TaskRunCommand: Verb {
         }
     }
 
-    private func request(_ client: CoveyClient) async throws -> TaskRequest {
+    /// The VM's options, without its command and files.
+    func machineRequest() throws -> MachineRequest {
         var vm = MachineRequest(image: image ?? "")
         (vm.name, vm.labels, vm.placement) = (name, label.map, placement.placement)
         (vm.environment, vm.stopTimeout) = (try environment.variables(), options.stopTimeout?.duration)
@@ -107,6 +111,12 @@ struct TaskRunCommand: Verb {
         try storage.apply(to: &vm)
         try networks.apply(to: &vm)
         try runtime.apply(to: &vm)
+        (vm.description, vm.cold, vm.runtimeOptions.stopSignal) = (description, cold, options.stopSignal)
+        return vm
+    }
+
+    private func request(_ client: CoveyClient) async throws -> TaskRequest {
+        var vm = try machineRequest()
         vm.files = try await HostFile.load(storage.file, userData: storage.userData, name: name)
         var (found, snapshot): (Image?, String?) = (nil, snapshot)
         if let image {

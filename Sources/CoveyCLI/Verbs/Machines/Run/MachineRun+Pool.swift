@@ -4,25 +4,26 @@ internal import CoveyModel
 
 extension MachineRun {
     /// The VM options that a claim can set. Errors: a usage error for any other.
-    private func claim() throws -> PoolClaim {
+    func claim(commandExec: String?) throws -> PoolClaim {
         var claim = PoolClaim(removeWhenStopped: rm)
+        claim.commandExec = commandExec
         (claim.labels, claim.environment) = (request.labels, request.environment)
         (claim.ttl, claim.egress) = (request.ttl, request.egress)
-        var allowed = MachineRequest(image: "")
-        (allowed.name, allowed.labels, allowed.environment) = (request.name, request.labels, request.environment)
-        (allowed.ttl, allowed.egress, allowed.removeWhenStopped) = (request.ttl, request.egress, rm)
-        guard request == allowed, files.isEmpty, userData == nil, wait == nil, !dryRun else {
-            throw ValidationError(
-                "a pool's VMs are configured by its snapshot: the only VM options allowed with --pool are "
-                    + "--name, --label, --env, --env-file, --ttl, --egress and --timeout")
-        }
+        let others = [
+            ("--file", !files.isEmpty), ("--user-data", userData != nil), ("--wait", wait != nil),
+            ("--dry-run", dryRun),
+        ]
+        do throws(CoveyError) {
+            try RunMethod.pool.check(request)
+            if let (flag, _) = others.first(where: \.1) { throw RunMethod.poolRefusal(of: flag) }
+        } catch { throw ValidationError(error.message) }
         return claim
     }
 
     /// Claims a VM from a pool, and runs the command in it.
     func performInPool(_ pool: String) async throws -> Int32 {
-        let claim = try claim()
-        let arguments = try process.arguments(command, image: nil, terminal: tty)
+        let (arguments, exec) = (try process.arguments(command, image: nil, terminal: tty), CoveyClient.requestID())
+        let claim = try claim(commandExec: arguments.isEmpty ? nil : exec)
         return try await global.connect { client in
             let program = Program(
                 arguments: arguments, environment: tty ? Self.terminalEnvironment : [:], terminal: tty,
@@ -32,11 +33,17 @@ extension MachineRun {
                     try await take(from: pool, as: name, claim, client)
                 } finish: { taken in
                     let id = try await waitUntilResumed(client, taken)
-                    if !arguments.isEmpty {
-                        _ = try await client.exec(id, program, detach: true, id: CoveyClient.requestID()) { _ in }
-                    }
+                    // Read first: with --rm the VM may be gone as soon as its command has started.
                     let printsRecord = [.json, .yaml].contains(global.printed.format)
                     let now = printsRecord ? try await client.machine(id) : taken.subject
+                    do {
+                        if !arguments.isEmpty {
+                            _ = try await client.exec(id, program, detach: true, id: exec) { _ in }
+                        }
+                    } catch {
+                        try await cleanUp(client, id)
+                        throw error
+                    }
                     try global.printed.mutated(now, name: taken.subject.metadata.name)
                 } leave: { taken in
                     try await leave(client, taken)
@@ -46,7 +53,7 @@ extension MachineRun {
             let id = try await waitUntilResumed(client, taken)
             let ran: (code: Int32, goesOn: Bool)
             do {
-                ran = try await client.relay(program, in: id, detachKeys)
+                ran = try await client.relay(program, in: id, detachKeys, id: exec)
             } catch {
                 try await cleanUp(client, id)
                 throw error

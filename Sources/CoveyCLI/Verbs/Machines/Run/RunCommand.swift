@@ -11,7 +11,8 @@ struct RunCommand: Verb {
             too, unless it starts with a dash. Without a command, the image's own command or init runs.
 
             With --pool there is no image: a pre-warmed VM resumes, and the command runs beside its processes. Of the VM \
-            options, only --name, --label, --env, --env-file, --ttl and --egress apply.
+            options, only --name, --label, --env, --env-file, --ttl and --egress apply. With --rm the VM is deleted when the \
+            command exits.
 
             With -d and --count several VMs are created at once; if one fails, the others stay.
 
