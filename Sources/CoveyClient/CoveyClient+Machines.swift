@@ -100,7 +100,7 @@ extension CoveyClient {
         return try await mutate { try await machines.start(request, options: options) }
     }
 
-    /// Asks for it to stop; `force` does not ask the guest.
+    /// Asks for it to stop; `force` kills its processes.
     package func stopMachine(
         _ name: String, timeout: Duration? = nil, force: Bool = false, requestID: String = requestID()
     ) async throws -> Mutation<VirtualMachine> {
@@ -111,12 +111,13 @@ extension CoveyClient {
         return try await mutate { try await machines.stop(request, options: options) }
     }
 
-    /// Ends its VMM, or sends a signal to its program.
+    /// Kills it, or sends a signal to its command. `powerOff` skips the flush.
     package func killMachine(
-        _ name: String, signal: Int32? = nil, requestID: String = requestID()
+        _ name: String, signal: Int32? = nil, powerOff: Bool = false, requestID: String = requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_KillVirtualMachineRequest(self, name, requestID)
         if let signal { message.signal = signal }
+        message.powerOff = powerOff
         let request = message
         guard signal != nil else { return try await mutate { try await machines.kill(request, options: options) } }
         // A signal is not stored with its request id, so a repeat could deliver it twice.
@@ -145,15 +146,15 @@ extension CoveyClient {
         return try await mutate { try await machines.rename(request, options: options) }.subject
     }
 
-    /// Asks for it to be deleted; `force` also while it runs.
+    /// Asks for it to be deleted; `force` also while it runs, and then `graceful` with its stop signal and timeout.
     package func deleteMachine(
-        _ name: String, force: Bool = false, requestID: String = requestID()
+        _ name: String, force: Bool = false, graceful: Bool = false, requestID: String = requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_DeleteVirtualMachineRequest()
         message.tenant = tenant
         message.requestID = requestID
         message.name = name
-        message.force = force
+        (message.force, message.graceful) = (force, graceful)
         let request = message
         return try await mutate { try await machines.delete(request, options: options) }
     }

@@ -29,7 +29,7 @@ import Testing
         status.suspended = SuspendedRun(runGeneration: 3, at: now, size: .mebibytes(1))
         for wanted in WantedState.allCases {
             spec.wanted = wanted
-            guard case .stop(forced: true, _) = planner.next(spec, status, presence: .alive(paused: true), now: now)
+            guard case .stop(.powerOff, _) = planner.next(spec, status, presence: .alive(paused: true), now: now)
             else {
                 Issue.record("\(wanted)")
                 continue
@@ -57,6 +57,6 @@ import Testing
         // What was kept of an earlier run is another matter.
         status.runGeneration = 4
         spec.wanted = .running
-        #expect(planner.next(spec, status, presence: .alive(paused: false), now: now) != .stop(forced: true))
+        #expect(planner.next(spec, status, presence: .alive(paused: false), now: now) != .stop(.powerOff))
     }
 }

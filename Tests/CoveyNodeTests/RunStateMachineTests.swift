@@ -13,8 +13,8 @@ import Testing
 
         static func guest(_ event: GuestEvent) -> Step { .on(.guest(event)) }
         static func vmm(_ event: VMMEvent) -> Step { .on(.vmm(event)) }
-        static func stop(forced: Bool = false, _ end: RunEnd = .stopped, grace: Int = 10) -> Step {
-            .on(.stopRequested(forced: forced, because: end, grace: .seconds(grace)))
+        static func stop(mode: StopMode = .graceful, _ end: RunEnd = .stopped, grace: Int = 10) -> Step {
+            .on(.stopRequested(mode, because: end, grace: .seconds(grace)))
         }
         static func loaded(wasReady: Bool = false) -> Step {
             .on(.recordLoaded(isReady: false, wasReady: wasReady, waitingFor: "init"))
@@ -48,6 +48,7 @@ import Testing
     static let error = CoveyError(.corrupt, "bad frame")
     static let ready: [RunStateMachine.Effect] = [.notifyWaiters, .storeReady([])]
     static let starting: [RunStateMachine.Effect] = [.notifyWaiters, .storeStarting("init")]
+    static let kill: [RunStateMachine.Effect] = [.wake(after: .seconds(5)), .shutDownGuest(grace: .zero)]
     static let transitions: [Row<[RunStateMachine.Effect]>] = [
         Row("started", [.guest(.started)], [.loadRecord(isReady: false)]),
         Row("ready before started", [.guest(.ready)], [.loadRecord(isReady: true)]),
@@ -64,14 +65,23 @@ import Testing
             "probe fails early", [.awaitsInit, .guest(.notReady("x")), .loaded()],
             [.notifyWaiters, .storeStarting("not ready yet: x")]),
         Row("probe fails once ready", [.loaded(), .guest(.notReady("x"))], []),
-        Row("stop", [.stop()], [.storeStopping, .wake(after: .seconds(10)), .shutDownGuest(within: .seconds(10))]),
-        Row("kill", [.stop(forced: true)], [.storeStopping, .kill]),
-        Row("no grace period", [.stop(grace: 0)], [.storeStopping, .kill]),
+        Row("stop", [.stop()], [.storeStopping, .wake(after: .seconds(10)), .shutDownGuest(grace: .seconds(10))]),
+        Row("kill", [.stop(mode: .kill)], [.storeStopping] + kill),
+        Row("power-off", [.stop(mode: .powerOff)], [.storeStopping, .kill]),
+        Row("no grace period", [.stop(grace: 0)], [.storeStopping] + kill),
         Row("stop twice", [.stop(), .stop()], [.wake(after: .seconds(9))]),
-        Row("grace period over", [.stop(grace: 1), .stop()], [.kill]),
-        Row("time to flush", [.stop(grace: 1), .note(.guestEnforcesGrace), .stop()], [.wake(after: .seconds(3))]),
-        Row("kill during a stop", [.stop(), .stop(forced: true)], [.kill]),
-        Row("kill twice", [.stop(forced: true), .note(.killed), .stop(forced: true)], []),
+        Row("grace period over", [.stop(grace: 1), .stop()], kill),
+        Row("kill during a stop", [.stop(), .stop(mode: .kill)], kill),
+        Row("stop during a kill", [.stop(mode: .kill), .stop()], [.wake(after: .seconds(4))]),
+        Row("no response to a kill", Array(repeating: .stop(mode: .kill), count: 6), [.kill]),
+        Row(
+            "time to flush", [.stop(mode: .kill), .guest(.poweringOff(reason: "")), .stop(mode: .kill)],
+            [.wake(after: .seconds(13))]),
+        Row(
+            "flush too slow", [.guest(.poweringOff(reason: ""))] + Array(repeating: .stop(mode: .kill), count: 16),
+            [.kill]),
+        Row("power-off during a kill", [.stop(mode: .kill), .stop(mode: .powerOff)], [.kill]),
+        Row("power-off twice", [.stop(mode: .powerOff), .note(.killed), .stop(mode: .powerOff)], []),
         Row("channel closes during boot", [.vmm(.guestChannel(open: false))], []),
         Row("channel closes during a stop", [.loaded(), .stop(), .vmm(.guestChannel(open: false))], []),
         Row(
@@ -109,12 +119,12 @@ import Testing
     @Test("only a kill or a deletion interrupts a save, and nothing cancels a stop")
     func constraints() {
         let spec = MachineSpec(image: "busybox")
-        let actions: [MachineAction] = [.pause, .expire, .stop(forced: false), .stop(forced: true), .delete]
+        let actions: [MachineAction] = [.pause, .expire, .stop(.graceful), .stop(.kill), .delete]
         func allowed(after steps: [Step]) -> [MachineAction] { actions.map { play(steps).state.constrain($0, spec) } }
         #expect(allowed(after: []) == actions)
-        #expect(allowed(after: [.note(.saving(true))]) == [.nothing, .nothing, .nothing, .stop(forced: true), .delete])
+        #expect(allowed(after: [.note(.saving(true))]) == [.nothing, .nothing, .nothing, .stop(.powerOff), .delete])
         var stopping = actions
-        stopping[0] = .stop(forced: false, because: .unhealthy)
+        stopping[0] = .stop(.graceful, because: .unhealthy)
         #expect(allowed(after: [.stop(.unhealthy)]) == stopping)
     }
 

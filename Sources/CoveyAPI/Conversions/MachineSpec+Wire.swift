@@ -38,7 +38,8 @@ extension Covey_V1_MachineSpec {
         if let probe = model.readyProbe { readyProbe = Covey_V1_Probe(probe) }
         stopTimeoutMilliseconds = model.stopTimeoutMilliseconds
         restartRequest = model.restartRequest
-        forceStop = model.forceStop
+        (forceStop, powersOff) = (model.forceStop, model.powersOff)
+        if let exec = model.commandExec { commandExec = exec }
         startRequest = model.startRequest
         deleting = model.deleting
         if let description = model.description { description_p = description }
@@ -92,7 +93,8 @@ extension MachineSpec {
         if message.hasPlacement { placement = try Placement(message.placement) }
         stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
         restartRequest = message.restartRequest
-        forceStop = message.forceStop
+        (forceStop, powersOff) = (message.forceStop, message.powersOff)
+        if message.hasCommandExec { commandExec = message.commandExec }
         startRequest = message.startRequest
         deleting = message.deleting
         if message.hasDescription_p { description = message.description_p }

@@ -287,6 +287,17 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// Clears the value of `egress`. Subsequent reads from it will return its default value.
   package mutating func clearEgress() {self._egress = nil}
 
+  /// The request ID of the exec that will be the VM's command. With `remove_when_stopped`, the daemon deletes the VM when
+  /// that exec has exited, or has not been started within two minutes.
+  package var commandExec: String {
+    get {_commandExec ?? String()}
+    set {_commandExec = newValue}
+  }
+  /// Returns true if `commandExec` has been explicitly set.
+  package var hasCommandExec: Bool {self._commandExec != nil}
+  /// Clears the value of `commandExec`. Subsequent reads from it will return its default value.
+  package mutating func clearCommandExec() {self._commandExec = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -294,6 +305,7 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   fileprivate var _newName: String? = nil
   fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
   fileprivate var _egress: String? = nil
+  fileprivate var _commandExec: String? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -754,7 +766,7 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -771,6 +783,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
       case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
       case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
+      case 10: try { try decoder.decodeSingularStringField(value: &self._commandExec) }()
       default: break
       }
     }
@@ -808,6 +821,9 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._egress {
       try visitor.visitSingularStringField(value: v, fieldNumber: 9)
     } }()
+    try { if let v = self._commandExec {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 10)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -821,6 +837,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if lhs.environment != rhs.environment {return false}
     if lhs._ttl != rhs._ttl {return false}
     if lhs._egress != rhs._egress {return false}
+    if lhs._commandExec != rhs._commandExec {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

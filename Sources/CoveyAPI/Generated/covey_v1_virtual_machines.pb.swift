@@ -977,6 +977,22 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
     set {_uniqueStorage()._forceStop = newValue}
   }
 
+  /// A forced stop also skips the flush.
+  package var powersOff: Bool {
+    get {_storage._powersOff}
+    set {_uniqueStorage()._powersOff = newValue}
+  }
+
+  /// The exec that is the command of a VM from a pool.
+  package var commandExec: String {
+    get {_storage._commandExec ?? String()}
+    set {_uniqueStorage()._commandExec = newValue}
+  }
+  /// Returns true if `commandExec` has been explicitly set.
+  package var hasCommandExec: Bool {_storage._commandExec != nil}
+  /// Clears the value of `commandExec`. Subsequent reads from it will return its default value.
+  package mutating func clearCommandExec() {_uniqueStorage()._commandExec = nil}
+
   package var startRequest: Int64 {
     get {_storage._startRequest}
     set {_uniqueStorage()._startRequest = newValue}
@@ -2690,7 +2706,7 @@ package nonisolated struct Covey_V1_StopVirtualMachineRequest: Sendable {
   /// Clears the value of `timeout`. Subsequent reads from it will return its default value.
   package mutating func clearTimeout() {self._timeout = nil}
 
-  /// Stops the VM without a graceful shutdown.
+  /// Kills the guest's processes instead of sending the stop signal. The disks are still flushed.
   package var force: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -2711,7 +2727,7 @@ package nonisolated struct Covey_V1_KillVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// A signal for the main process. If unset, the VMM is killed immediately.
+  /// A signal for the main process. If unset, the guest kills its processes, flushes its disks and stops.
   package var signal: Int32 {
     get {_signal ?? 0}
     set {_signal = newValue}
@@ -2720,6 +2736,9 @@ package nonisolated struct Covey_V1_KillVirtualMachineRequest: Sendable {
   package var hasSignal: Bool {self._signal != nil}
   /// Clears the value of `signal`. Subsequent reads from it will return its default value.
   package mutating func clearSignal() {self._signal = nil}
+
+  /// Kills the VMM immediately. Writes that the guest has not synced are lost. Not allowed with `signal`.
+  package var powerOff: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2755,8 +2774,11 @@ package nonisolated struct Covey_V1_DeleteVirtualMachineRequest: Sendable {
 
   package var name: String = String()
 
-  /// Deletes the VM even if it is running.
+  /// Deletes the VM even if it is running. Its processes are killed, and its volumes and shares are flushed.
   package var force: Bool = false
+
+  /// With `force`: a VM that can write to a volume or a share first gets its stop signal and stop timeout.
+  package var graceful: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4427,7 +4449,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4449,6 +4471,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _restartRequest: Int64 = 0
     var _deleting: Bool = false
     var _forceStop: Bool = false
+    var _powersOff: Bool = false
+    var _commandExec: String? = nil
     var _startRequest: Int64 = 0
     var _volumes: [Covey_V1_VolumeMount] = []
     var _scratch: Covey_V1_ScratchDisk? = nil
@@ -4508,6 +4532,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _restartRequest = source._restartRequest
       _deleting = source._deleting
       _forceStop = source._forceStop
+      _powersOff = source._powersOff
+      _commandExec = source._commandExec
       _startRequest = source._startRequest
       _volumes = source._volumes
       _scratch = source._scratch
@@ -4605,6 +4631,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 320: try { try decoder.decodeSingularMessageField(value: &_storage._runtime) }()
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
         case 401: try { try decoder.decodeSingularMessageField(value: &_storage._task) }()
+        case 410: try { try decoder.decodeSingularBoolField(value: &_storage._powersOff) }()
+        case 411: try { try decoder.decodeSingularStringField(value: &_storage._commandExec) }()
         default: break
         }
       }
@@ -4764,6 +4792,12 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._task {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 401)
       } }()
+      if _storage._powersOff != false {
+        try visitor.visitSingularBoolField(value: _storage._powersOff, fieldNumber: 410)
+      }
+      try { if let v = _storage._commandExec {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 411)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4792,6 +4826,8 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._restartRequest != rhs_storage._restartRequest {return false}
         if _storage._deleting != rhs_storage._deleting {return false}
         if _storage._forceStop != rhs_storage._forceStop {return false}
+        if _storage._powersOff != rhs_storage._powersOff {return false}
+        if _storage._commandExec != rhs_storage._commandExec {return false}
         if _storage._startRequest != rhs_storage._startRequest {return false}
         if _storage._volumes != rhs_storage._volumes {return false}
         if _storage._scratch != rhs_storage._scratch {return false}
@@ -6920,7 +6956,7 @@ nonisolated extension Covey_V1_StopVirtualMachineRequest: SwiftProtobuf.Message,
 
 nonisolated extension Covey_V1_KillVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KillVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}signal\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}signal\0\u{3}power_off\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6932,6 +6968,7 @@ nonisolated extension Covey_V1_KillVirtualMachineRequest: SwiftProtobuf.Message,
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularInt32Field(value: &self._signal) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.powerOff) }()
       default: break
       }
     }
@@ -6954,6 +6991,9 @@ nonisolated extension Covey_V1_KillVirtualMachineRequest: SwiftProtobuf.Message,
     try { if let v = self._signal {
       try visitor.visitSingularInt32Field(value: v, fieldNumber: 4)
     } }()
+    if self.powerOff != false {
+      try visitor.visitSingularBoolField(value: self.powerOff, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6962,6 +7002,7 @@ nonisolated extension Covey_V1_KillVirtualMachineRequest: SwiftProtobuf.Message,
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs._signal != rhs._signal {return false}
+    if lhs.powerOff != rhs.powerOff {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7009,7 +7050,7 @@ nonisolated extension Covey_V1_RestartVirtualMachineRequest: SwiftProtobuf.Messa
 
 nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}force\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}force\0\u{1}graceful\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7021,6 +7062,7 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.force) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.graceful) }()
       default: break
       }
     }
@@ -7039,6 +7081,9 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
     if self.force != false {
       try visitor.visitSingularBoolField(value: self.force, fieldNumber: 4)
     }
+    if self.graceful != false {
+      try visitor.visitSingularBoolField(value: self.graceful, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7047,6 +7092,7 @@ nonisolated extension Covey_V1_DeleteVirtualMachineRequest: SwiftProtobuf.Messag
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs.force != rhs.force {return false}
+    if lhs.graceful != rhs.graceful {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

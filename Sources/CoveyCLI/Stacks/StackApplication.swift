@@ -130,7 +130,7 @@ struct StackApplication: Sendable {
         switch resource.kind {
         case .networks: try await client.deleteNetwork(resource.name)
         case .machines:
-            let asked = try await client.deleteMachine(resource.name, force: true)
+            let asked = try await client.deleteMachine(resource.name, force: true, graceful: true)
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .volumes, .images: return
         }

@@ -54,6 +54,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var stopTimeoutMilliseconds: Int64
     /// Whether a stop skips the graceful shutdown.
     package var forceStop: Bool
+    /// Whether a forced stop also skips the flush. Set both through ``stopMode``.
+    @FalseWhenAbsent package var powersOff = false
     /// Whether a stop saves the memory for the next start.
     @FalseWhenAbsent package var suspends: Bool
     /// Whether the next start discards saved memory and boots.
@@ -100,6 +102,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var migration: MigrationRequest?
     /// The attempt that it runs. Such a VM starts once, and is deleted when it has stopped.
     package var task: TaskAssignment?
+    /// The exec that is the command of a VM from a pool. With ``removeWhenStopped``, its exit deletes the VM.
+    package var commandExec: String?
 
     /// Creates a spec with the defaults of `covey vm create`.
     package init(

@@ -28,13 +28,14 @@ package struct MachineClone: Hashable, Sendable {
         let name = source.metadata.name
         var spec = source.spec
         spec.wanted = .stopped
-        spec.forceStop = false
+        spec.stopMode = .graceful
         spec.suspends = false
         spec.fork = nil
         spec.origin = nil
         spec.snapshots = nil
         spec.pool = nil
         spec.task = nil
+        spec.commandExec = nil
         spec.startsCold = false
         spec.startRequest = 0
         spec.restartRequest = 0

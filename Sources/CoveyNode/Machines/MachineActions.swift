@@ -21,7 +21,7 @@ struct MachineActions {
             vm.alarms.wake(after: until.since(vm.clock.now()))
             return false
         case .start(let reason): return try await starter.start(machine, reason)
-        case .stop(let forced, let end): return try await runner.stop(machine, forced: forced, because: end)
+        case .stop(let mode, let end): return try await runner.stop(machine, mode, because: end)
         case .suspend: return try await suspend.start(machine)
         case .fork: return try await capture.start(machine)
         case .pause: try await pause.pause(machine)

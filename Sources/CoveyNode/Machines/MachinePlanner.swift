@@ -23,8 +23,8 @@ package enum MachineAction: Hashable, Sendable {
     case start(StartReason)
     /// The wish for a run is fulfilled by the one that is there.
     case acknowledgeStart
-    /// End the run; `forced` does not ask the guest.
-    case stop(forced: Bool, because: RunEnd = .stopped)
+    /// End the run.
+    case stop(StopMode, because: RunEnd = .stopped)
     /// Keep the memory, so that a start can go on with it.
     case suspend
     /// Make its memory and disk what copies of it begin with.
@@ -88,7 +88,10 @@ package struct MachinePlanner: Sendable {
     package func next(
         _ spec: MachineSpec, _ status: MachineStatus, presence: RunPresence, now: Timestamp
     ) -> MachineAction {
-        if spec.deleting { return .delete }
+        if spec.deleting {
+            guard case .alive = presence, case let mode = spec.ending(status), mode != .powerOff else { return .delete }
+            return .stop(mode)
+        }
         if let instant = spec.expiresAt, now >= instant { return .expire }
         return planLife(spec, status, presence: presence, now: now)
     }
@@ -102,9 +105,10 @@ package struct MachinePlanner: Sendable {
             if spec.source != nil && status.copiedFrom == nil { return .copyDisk }
             return withoutRun(spec, status, now: now)
         case .unresponsive:
-            if spec.hold != nil { return .stop(forced: true, because: .hostDown) }
+            // There is no way to reach the guest.
+            if spec.hold != nil { return .stop(.powerOff, because: .hostDown) }
             let leave = spec.wanted == .stopped || spec.restartRequest > status.observedRestart
-            return leave ? .stop(forced: true) : .nothing
+            return leave ? .stop(.powerOff) : .nothing
         case .alive(let paused, let unwell, let ending):
             let action = withRun(spec, status, paused: paused, unwell: unwell, ending: ending)
             // What is wanted of the machine itself comes first.
@@ -117,23 +121,21 @@ package struct MachinePlanner: Sendable {
     private func withRun(
         _ spec: MachineSpec, _ status: MachineStatus, paused: Bool, unwell: Bool, ending: Bool
     ) -> MachineAction {
+        let mode = spec.ending(status)
         // What is kept goes on in the next run: this one is over.
-        if status.isKept {
-            return .stop(forced: true, because: status.suspended?.template == nil ? spec.end : .suspended)
-        }
+        if status.isKept { return .stop(mode, because: status.suspended?.template == nil ? spec.end : .suspended) }
         if spec.endsSuspended { return .suspend }
-        if spec.hold != nil { return .stop(forced: spec.forceStop, because: spec.end) }
-        if spec.restartRequest > status.observedRestart { return .stop(forced: spec.forceStop) }
+        if spec.hold != nil { return .stop(mode, because: spec.end) }
+        if spec.restartRequest > status.observedRestart { return .stop(mode) }
         switch spec.wanted {
-        // The processes of a pool's VM are frozen, so they cannot shut down.
-        case .stopped: return .stop(forced: spec.forceStop || spec.pool != nil)
+        case .stopped: return .stop(mode)
         case .paused: if !paused { return .pause }
         case .running: if paused { return .resume }
         }
         // Nobody asks for a run that is about to end: the next one begins when it is over.
         if spec.startRequest > status.observedStart { return ending ? .nothing : .acknowledgeStart }
         let isRestarted = unwell && !paused && spec.wanted == .running && spec.health?.action == .restart
-        return isRestarted ? .stop(forced: false, because: .unhealthy) : .nothing
+        return isRestarted ? .stop(mode, because: .unhealthy) : .nothing
     }
 
     private func withoutRun(_ spec: MachineSpec, _ status: MachineStatus, now: Timestamp) -> MachineAction {

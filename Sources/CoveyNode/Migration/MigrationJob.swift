@@ -32,8 +32,8 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
         }
         switch action {
         case .start, .wait: return .nothing
-        case .stop(forced: true, because: .stopped) where machine.status.isKept:
-            return .stop(forced: true, because: .suspended)
+        case .stop(.powerOff, because: .stopped) where machine.status.isKept:
+            return .stop(.powerOff, because: .suspended)
         case .nothing where request.keepsMemory && current?.request == request && current?.stage == .stopping:
             guard let run = vm.run?.state, !run.isGoingDown, !machine.spec.startsCold else { return action }
             suspendError = suspendError ?? run.suspendError

@@ -24,11 +24,9 @@ final class AttemptHook: AdmissionHook, ReconcileHook, MachineJob {
         launch {
             do {
                 let hasResult = try await attempt.run()
-                // A guest that has written to something which outlives it is shut down in order.
-                let isDisposable = machine.spec.volumes.allSatisfy(\.readOnly) && machine.spec.shares.isEmpty
                 try await vm.store.updateSpec { spec in
                     spec.wanted = .stopped
-                    if hasResult, isDisposable { spec.deleting = true }
+                    if hasResult { spec.deleting = true }
                 }
             } catch let error where !(error is FaultInjected) {
                 try Task.checkCancellation()

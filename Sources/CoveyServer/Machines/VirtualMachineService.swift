@@ -71,7 +71,6 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let limit = request.hasTimeout ? try request.timeout.milliseconds("timeout") : nil
         if let limit { try context.validation.check(stopTimeout: limit) }
-        // Without asking the guest is what a kill does.
         let force = request.force
         let kind = force ? OperationKind.killMachine : .stopMachine
         return try await change(
@@ -79,7 +78,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         ) { spec in
             spec.wanted = .stopped
             spec.suspends = false
-            spec.forceStop = force
+            spec.stopMode = force ? .kill : .graceful
             if let limit { spec.stopTimeoutMilliseconds = limit }
         }
     }
@@ -88,10 +87,14 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         request: Covey_V1_KillVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         guard request.hasSignal else {
-            return try await change(request.tenant, request.name, request.requestID, .killMachine) { spec in
-                spec.wanted = .stopped
-                spec.forceStop = true
-            }
+            let mode = request.powerOff ? StopMode.powerOff : .kill
+            return try await change(
+                request.tenant, request.name, request.requestID, .killMachine,
+                parameters: request.powerOff ? "power-off" : ""
+            ) { ($0.wanted, $0.stopMode) = (.stopped, mode) }
+        }
+        guard !request.powerOff else {
+            throw CoveyError(.invalid, "a power-off sends no signal", remedy: "omit the signal or the power-off")
         }
         let signal = request.signal
         guard (1...64).contains(signal) else { throw CoveyError(.invalid, "unknown signal \(signal)") }
@@ -139,6 +142,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             }
             spec.wanted = .stopped
             spec.deleting = true
+            if request.force, !request.graceful { spec.stopMode = max(spec.stopMode, .kill) }
         }
         return mutation(changed.machine, changed.operation)
     }

@@ -31,7 +31,7 @@ struct HostShutdown: Sendable {
             if spec.pool != nil {
                 // Its pool makes another one when the host is back.
                 spec.wanted = .stopped
-                spec.forceStop = true
+                spec.stopMode = .kill
             }
             spec.startsCold = false
             // A pause does not outlive the memory that it keeps.

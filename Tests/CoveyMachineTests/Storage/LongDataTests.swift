@@ -88,7 +88,7 @@ struct LongDataTests {
                 #expect(seen.lines == Self.whole, "\(name) in round \(round): \(seen)")
             }
 
-            try await host.succeed("vm", "kill", "copy")
+            try await host.succeed("vm", "kill", "--power-off", "copy")
             // An image is made of a whole file system alone, once its journal is read.
             try await host.succeed("image", "promote", "copy", "disk", limit: .seconds(300))
             let checked = try await runProgram(

@@ -149,13 +149,13 @@ struct VolumeTests {
         try await host.remove("block")
     }
 
-    @Test("a volume whose machine was killed is repaired by the next one that may write, and refused to readers before")
+    @Test("a volume whose machine lost power is repaired by the next one that may write, and refused to readers before")
     func recovery() async throws {
         let host = try await TestHost.current()
         try await host.succeed("volume", "create", "dirty", "--size", "32M")
         try await host.succeed("vm", "create", "--name", "victim", "--volume", "dirty:/data", "busybox")
         try await host.succeed("exec", "victim", "--", "sh", "-c", "echo text > /data/file; sync; echo more > /data/x")
-        try await host.succeed("vm", "kill", "victim")
+        try await host.succeed("vm", "kill", "--power-off", "victim")
         try await host.succeed("vm", "rm", "victim")
         let reader = try await host.run("vm", "create", "--name", "reader", "--volume", "dirty:/data:ro", "busybox")
         #expect(reader.code == 4 && reader.isClearError && reader.error.contains("not unmounted cleanly"), "\(reader)")

@@ -25,7 +25,7 @@ struct HostBootHook: ReconcileHook {
             if let hold = spec.hold, hold.boot != boot { spec.hold = nil }
             guard isNewBoot, spec.startAtBoot, spec.pool == nil else { return }
             if spec.wanted == .stopped {
-                spec.wanted = .running
+                (spec.wanted, spec.stopMode) = (.running, .graceful)
                 spec.startRequest += 1
             } else if staysDown && spec.startRequest <= status.observedStart {
                 spec.startRequest += 1

@@ -69,6 +69,8 @@ final class CaptureJob: MachineJob {
             var (record, size) = (record, ByteCount(0))
             let memory: SharedDescriptor?
             if request.isSnapshot {
+                // A cold restore has only the disk.
+                try await session.flushIfSupported(within: limit)
                 try await quiesce()
                 // A snapshot must survive a host reboot, so its memory goes to disk while the VM is paused.
                 let state = try await vm.pool.run { try saved.directory.begin() }

@@ -30,6 +30,12 @@ struct SuspendJob: MachineJob, ReconcileHook {
                     vm.logger.info("cannot freeze the guest's processes", metadata: ["error": "\(error)"])
                 }
             }
+            // The memory may be discarded by a cold start or a deletion. A paused guest cannot respond.
+            do {
+                if !run.state.isPaused { try await session?.flushIfSupported(within: machine.saveLimit / 2) }
+            } catch let error as CoveyError {
+                vm.logger.warning("cannot flush the guest's disks", metadata: ["error": "\(error)"])
+            }
             run.link.pause(true)
             session?.listen(false)
             try vm.faults.reach("suspend.begun")

@@ -14,7 +14,7 @@ struct RunStateMachine: Sendable {
         case reconnected(isReady: Bool)
         /// The response to ``Effect/loadRecord(isReady:)``.
         case recordLoaded(isReady: Bool, wasReady: Bool, waitingFor: String)
-        case stopRequested(forced: Bool, because: RunEnd, grace: Duration)
+        case stopRequested(StopMode, because: RunEnd, grace: Duration)
     }
 
     /// A step for the ``RunSupervisor``. If one fails, the rest are skipped.
@@ -32,7 +32,8 @@ struct RunStateMachine: Sendable {
         case storeReady([TimelineStage])
         case storeOOMKill(String)
         case storeStopping
-        case shutDownGuest(within: Duration)
+        /// No grace period has the guest kill its processes.
+        case shutDownGuest(grace: Duration)
         case kill
         case wake(after: Duration)
         case finish(ProcessExit?)
@@ -56,13 +57,12 @@ struct RunStateMachine: Sendable {
         case pauseFailed(CoveyError?)
         case suspendFailed(CoveyError?)
         case mainExited(Int32)
-        /// The guest kills its processes at the deadline itself, and then needs time to flush its disks.
-        case guestEnforcesGrace
         case killed
     }
 
     struct Stop: Hashable, Sendable {
-        /// When the VMM is killed.
+        var mode: StopMode
+        /// When the next mode takes over.
         var deadline: Duration
         var because: RunEnd
         var isKilled = false
@@ -77,7 +77,10 @@ struct RunStateMachine: Sendable {
 
     static let agentExited = CoveyError(
         .unavailable, "the guest agent has exited", remedy: "the VM keeps running; restart it if the agent stays down")
-    private static let flushLimit = Duration.seconds(4)
+    /// How long a guest has to respond to a kill.
+    static let killLimit = Duration.seconds(5)
+    /// How much longer it may flush once it has announced its shutdown.
+    private static let flushLimit = Duration.seconds(10)
 
     private let attachedAt: Duration
     private var stage = Stage.booting
@@ -128,16 +131,29 @@ struct RunStateMachine: Sendable {
             // An adopted run stays ready; the guest reports again what has changed since.
             if isReady || wasReady && cpusStartedAt == nil || awaited == nil { return becomeReady(at: now) }
             return [.notifyWaiters, .storeStarting(notReadyReason.map { "not ready yet: \($0)" } ?? waitingFor)]
-        case .stopRequested(let forced, let because, let grace):
-            guard let current = stop else {
-                stop = Stop(deadline: now + grace, because: because)
-                if forced || grace <= .zero { return [.storeStopping, .kill] }
-                return [.storeStopping, .wake(after: grace), .shutDownGuest(within: grace)]
-            }
+        case .stopRequested(let requested, let because, let grace):
+            let mode = grace > .zero ? requested : max(requested, .kill)
+            guard let current = stop else { return [.storeStopping] + begin(mode, because, grace: grace, at: now) }
             guard !current.isKilled else { return [] }
-            if because == .stopped { stop?.because = because }
-            return forced || now >= current.deadline ? [.kill] : [.wake(after: current.deadline - now)]
+            let because = because == .stopped ? because : current.because
+            if mode > current.mode { return begin(mode, because, grace: grace, at: now) }
+            stop?.because = because
+            let isFlushing = current.mode == .kill && (announcedEnd != nil || isOrderly)
+            let left = current.deadline + (isFlushing ? Self.flushLimit : .zero) - now
+            if left > .zero { return [.wake(after: left)] }
+            return begin(current.mode == .graceful ? .kill : .powerOff, because, grace: grace, at: now)
         }
+    }
+
+    private mutating func begin(_ mode: StopMode, _ because: RunEnd, grace: Duration, at now: Duration) -> [Effect] {
+        let (limit, effects): (Duration, [Effect]) =
+            switch mode {
+            case .graceful: (grace, [.wake(after: grace), .shutDownGuest(grace: grace)])
+            case .kill: (Self.killLimit, [.wake(after: Self.killLimit), .shutDownGuest(grace: .zero)])
+            case .powerOff: (.zero, [.kill])
+            }
+        stop = Stop(mode: mode, deadline: now + limit, because: because)
+        return effects
     }
 
     mutating func note(_ fact: Fact, at now: Duration) {
@@ -164,7 +180,6 @@ struct RunStateMachine: Sendable {
         case .pauseFailed(let error): pauseError = error
         case .suspendFailed(let error): suspendError = error
         case .mainExited(let code): exitCode = code
-        case .guestEnforcesGrace: stop?.deadline += Self.flushLimit
         case .killed: stop?.isKilled = true
         }
     }
@@ -184,14 +199,16 @@ struct RunStateMachine: Sendable {
     func constrain(_ planned: MachineAction, _ spec: MachineSpec) -> MachineAction {
         var action = planned
         if action == .suspend, spec.hold != nil, suspendError != nil {
-            action = .stop(forced: false, because: spec.wanted == .stopped ? .stopped : .hostDown)
+            action = .stop(.graceful, because: spec.wanted == .stopped ? .stopped : .hostDown)
         }
         switch action {
-        case .stop(forced: true, _), .delete: return action
+        case .stop(.powerOff, _), .delete: return action
+        // A guest that is being saved cannot be asked.
+        case .stop(.kill, let because): return isSaving ? .stop(.powerOff, because: because) : action
         case .stop, .markForDeletion, .expire: return isSaving ? .nothing : action
         case .nothing, .wait, .copyDisk, .start, .acknowledgeStart, .suspend, .fork, .pause, .resume, .settle:
             if isSaving { return .nothing }
-            return stop.map { .stop(forced: false, because: $0.because) } ?? action
+            return stop.map { .stop($0.mode, because: $0.because) } ?? action
         }
     }
 

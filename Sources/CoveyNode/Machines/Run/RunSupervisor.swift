@@ -62,13 +62,13 @@ final class RunSupervisor {
         }
     }
 
-    /// Shuts the guest down, and kills the VMM after the grace period. Returns whether to plan again.
-    func stop(_ machine: VirtualMachine, forced: Bool, because end: RunEnd) async throws -> Bool {
+    /// Begins or continues the end of the run. Returns whether to plan again.
+    func stop(_ machine: VirtualMachine, _ mode: StopMode, because end: RunEnd) async throws -> Bool {
         guard let run = vm.run else {
             if vm.slot.state.isUnresponsive { try await cleanup.destroyUnresponsive(machine, because: end) }
             return true
         }
-        try await send(.stopRequested(forced: forced, because: end, grace: machine.spec.stopGrace), to: run)
+        try await send(.stopRequested(mode, because: end, grace: machine.spec.stopGrace), to: run)
         return false
     }
 
@@ -117,7 +117,7 @@ final class RunSupervisor {
         case .storeStopping:
             try await vm.move(to: .stopping)
             try vm.faults.reach("stop.recorded")
-        case .shutDownGuest(let grace): await shutDownGuest(run, within: grace)
+        case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, logger: vm.logger)
         case .kill:
             run.note(.killed)
             try await withDeadline(RunCleanup.killLimit, "killing the VMM") { [supervisor] in
@@ -156,24 +156,6 @@ final class RunSupervisor {
     private func storeUnreachable(_ error: CoveyError) async throws {
         vm.logger.warning("guest agent not reachable", metadata: ["error": "\(error)"])
         try await vm.setCondition("GuestReachable", .no, reason: error.code.rawValue, error.description)
-    }
-
-    /// A failure is only logged, because the kill follows anyway.
-    private func shutDownGuest(_ run: ActiveRun, within grace: Duration) async {
-        let (session, isPaused) = (run.session, run.state.isPaused)
-        do {
-            try await withDeadline(grace, "shutting down the guest") {
-                if isPaused { try await run.vmm.resume() }
-                if let session {
-                    try await session.shutdown(.powerOff, grace: grace)
-                } else {
-                    try await run.vmm.powerDown()
-                }
-            }
-            if session?.hello.abilities.contains(.runtime) == true { run.note(.guestEnforcesGrace) }
-        } catch {
-            vm.logger.info("guest did not accept the shutdown request", metadata: ["error": "\(error)"])
-        }
     }
 
     // MARK: Sessions
@@ -229,7 +211,7 @@ final class RunSupervisor {
         try vm.faults.reach("guest.reached")
         if let problem = hello.problem { throw problem }
         // A VM that was stopped while it booted never starts its workload.
-        if !hello.configured, run.state.stop != nil { return try await repeatShutdown(session, run) }
+        if !hello.configured, run.state.stop != nil { return run.repeatShutdown(on: vm) }
         if hello.configured, machine.spec.waitsInPool, !run.state.isServing {
             try await setup.warmUp(session, machine)
             return run.note(.warmedUp)
@@ -258,15 +240,7 @@ final class RunSupervisor {
         if machine.status.needsIdentity { try await vm.store.updateStatus { $0.needsIdentity = false } }
         guard hello.configured else { return }
         try await vm.clearCondition("GuestReachable", current: machine)
-        try await repeatShutdown(session, run)
-    }
-
-    /// Sends a pending stop to a guest that was unreachable when the stop began.
-    private func repeatShutdown(_ session: any GuestSession, _ run: ActiveRun) async throws {
-        guard let stop = run.state.stop, !stop.isKilled else { return }
-        let left = stop.deadline - vm.clock.uptime()
-        guard left > .zero else { return }
-        try await withDeadline(left, "shutting down the guest") { try await session.shutdown(.powerOff, grace: left) }
+        run.repeatShutdown(on: vm)
     }
 
     private func abandon(_ session: any GuestSession, _ run: ActiveRun) async {

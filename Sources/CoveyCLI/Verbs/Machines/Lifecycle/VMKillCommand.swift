@@ -6,22 +6,32 @@ internal import CoveyModel
 struct VMKillCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "kill", abstract: "Kill VMs, or send a signal to their commands.",
-        discussion: "Example: covey vm kill --signal HUP web")
+        discussion: """
+            The guest kills its processes and flushes its disks. One that does not respond is powered off after 5 seconds.
+
+            Example: covey vm kill --signal HUP web
+            """)
 
     @OptionGroup var global: GlobalOptions
 
     @Option(name: .shortAndLong, help: "Signal to send to the VM's command; KILL kills the VM.")
     var signal: SignalArgument?
 
+    @Flag(help: "Cut the power at once. Writes that the guest has not synced are lost.")
+    var powerOff = false
+
     @Argument(help: "The VMs.")
     var vms: [String]
+
+    func validate() throws {
+        if powerOff, signal != nil { throw ValidationError("--power-off cannot be used with --signal") }
+    }
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(vms) { name in
-                // A signal that nothing survives needs no guest to deliver it.
                 let number = signal?.number == 9 ? nil : signal?.number
-                let asked = try await client.killMachine(name, signal: number)
+                let asked = try await client.killMachine(name, signal: number, powerOff: powerOff)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 let effects = EffectWait(client: client)
                 if asked.operation != nil, asked.subject.spec.removeWhenStopped {

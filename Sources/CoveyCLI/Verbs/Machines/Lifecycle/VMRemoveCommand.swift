@@ -10,7 +10,7 @@ struct VMRemoveCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    @Flag(name: .shortAndLong, help: "Delete VMs even if they are running.")
+    @Flag(name: .shortAndLong, help: "Delete VMs even if they are running. Their volumes and shares are flushed.")
     var force = false
 
     @Argument(help: "The VMs.")

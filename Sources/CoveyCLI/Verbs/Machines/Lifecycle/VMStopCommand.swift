@@ -14,7 +14,7 @@ struct VMStopCommand: Verb {
         help: "Time to wait for the guest to stop before killing it, such as 30s.")
     var timeout: GracePeriod?
 
-    @Flag(name: .shortAndLong, help: "Kill the VM without a graceful shutdown.")
+    @Flag(name: .shortAndLong, help: "Kill the VM's processes, as covey vm kill does.")
     var force = false
 
     @Argument(help: "The VMs.")
