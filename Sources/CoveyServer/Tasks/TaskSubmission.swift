@@ -25,6 +25,7 @@ struct TaskSubmission {
         spec.machine.placement?.onPartition = .stop
         (spec.machine.health, spec.machine.ready, spec.machine.readyProbe) = (nil, .agent, nil)
         try await checkFits(spec, name)
+        try await repositories.tenants.checkAdmissible(spec, in: tenant)
         return try await repositories.tasks.create(
             tenant, name: name, labels: request.machine.labels, spec: spec, requestID: requestID)
     }
@@ -86,8 +87,8 @@ struct TaskSubmission {
         program.workingDirectory = program.workingDirectory ?? wish.runtime?.workingDirectory
         var pool: Pool?
         if let name = request.pool { pool = try await repositories.pools.get(tenant, name) }
-        let snapshot = try await repositories.snapshots.get(
-            tenant, pool?.spec.snapshot.description ?? request.snapshot ?? "")
+        let snapshot = try await context.snapshotToRun(
+            "\(tenant)", pool?.spec.snapshot.description ?? request.snapshot ?? "")
         try snapshot.checkUsable()
         var machine = try await repositories.content(of: snapshot)
         (machine.restart, machine.idleStopMilliseconds, machine.placement) = (.never, nil, wish.placement)
