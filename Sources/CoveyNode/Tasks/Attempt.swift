@@ -112,12 +112,18 @@ struct Attempt: Sendable {
     }
 
     private func collect(from machine: VirtualMachine) async throws -> [CollectedPath] {
-        var (collected, room) = ([CollectedPath](), Self.fileLimit.bytes)
+        guard !assignment.collect.isEmpty else { return [] }
+        let allowance = try await vm.store.storageAllowance(of: machine.metadata.tenant)
+        var (collected, total) = ([CollectedPath](), Int64(0))
         for (index, path) in assignment.collect.enumerated() {
             let archive = "\(outputs.directory(assignment.task, assignment.attempt))/\(index).tar"
             do {
-                let size = try await pack(path, of: machine, into: archive, limit: room)
-                room -= size
+                let size = try await pack(path, of: machine, into: archive) { [total] size in
+                    try allowance?.check(total + size, for: "it")
+                    guard total + size > Self.fileLimit.bytes else { return }
+                    throw CoveyError(.exhausted, "an attempt may collect at most \(Self.fileLimit.rounded)")
+                }
+                total += size
                 collected.append(CollectedPath(path: path, size: ByteCount(size)))
             } catch {
                 try Task.checkCancellation()
@@ -128,17 +134,17 @@ struct Attempt: Sendable {
         return collected
     }
 
-    private func pack(_ path: String, of machine: VirtualMachine, into archive: String, limit: Int64) async throws
-        -> Int64
-    {
+    /// - Parameter admit: Throws if the archive may not grow to a size.
+    private func pack(
+        _ path: String, of machine: VirtualMachine, into archive: String,
+        admit: @escaping @Sendable (Int64) throws -> Void
+    ) async throws -> Int64 {
         let file = try await vm.pool.run { SharedDescriptor(try openFile(archive, [.writeOnly, .create, .truncate])) }
         try await withDeadline(.seconds(900), "collecting \(path)") {
             try await agent.stream(machine, .pack(PackWish(path: path, followsLink: true)), input: { nil }) { piece in
                 guard case .bytes(let bytes) = piece else { return }
                 try await vm.pool.run {
-                    guard try FileFacts(descriptor: file.raw).size + Int64(bytes.count) <= limit else {
-                        throw CoveyError(.exhausted, "an attempt may collect at most \(Self.fileLimit.rounded)")
-                    }
+                    try admit(try FileFacts(descriptor: file.raw).size + Int64(bytes.count))
                     try writeAll(file.raw, bytes)
                 }
             }

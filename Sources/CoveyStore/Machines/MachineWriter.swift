@@ -39,6 +39,11 @@ package struct MachineWriter: Sendable {
         return loaded.resource
     }
 
+    /// What is left of a tenant's storage quota; nil is unlimited.
+    package func storageAllowance(of tenant: String) async throws -> StorageAllowance? {
+        try await Tenants(core: core).storageAllowance(of: tenant)
+    }
+
     /// The VM's uid slot on the node.
     package func uidSlot() async throws -> Int { try await Machines(core).uidSlot(id) }
 

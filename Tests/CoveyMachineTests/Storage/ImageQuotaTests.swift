@@ -1,7 +1,7 @@
 import CoveyModel
 import Testing
 
-@Suite("Quotas count the real size of images", .tags(.machine))
+@Suite("Quotas count real bytes on a node", .tags(.machine))
 struct ImageQuotaTests {
     private static let files = """
         cd "$1"
@@ -14,7 +14,7 @@ struct ImageQuotaTests {
         zstd -q --rm z.ext4
         """
 
-    @Test("a compressed upload stops at the storage quota, and a large image at the disk quota")
+    @Test("a compressed upload and a task's files stop at the storage quota, and a large image at the disk quota")
     func images() async throws {
         try await TestHost.with(kernel: true, networking: false) { host in
             try await runScript(Self.files, host.folder)
@@ -41,6 +41,12 @@ struct ImageQuotaTests {
                 }
             }
             try await host.succeed("image", "rm", "--tenant", "t", "own")
+
+            let task = try await host.run(
+                "task", "run", "--tenant", "t", "--name", "job", "--collect", "/out", "busybox", "sh", "-c",
+                "yes | head -c 30000000 >/out", limit: .seconds(300))
+            #expect(task.code != 0 && task.error.contains("storage quota"), "\(task)")
+            try await host.succeed("task", "rm", "--tenant", "t", "job")
         }
     }
 }
