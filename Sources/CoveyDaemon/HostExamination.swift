@@ -42,6 +42,7 @@ package struct HostExamination: Sendable {
         root.socketGroup = settings.socketGroup
         root.names = settings.namesEndpoint.map { ExaminedRoot.Endpoint(address: $0.address, port: $0.port) }
         root.blocks = blocks
+        root.memberPort = settings.etcd.listen.map { UInt16(clamping: $0.port) }
         self.root = root
     }
 

@@ -50,7 +50,20 @@ extension Examination {
     }
 
     /// Programs of the host.
-    var tools: [Finding] { needs.map { tool($0) } }
+    var tools: [Finding] { needs.map { tool($0) } + etcdService }
+
+    /// Debian's `etcd-server` enables a service on 127.0.0.1:2379 and 2380, and our member binds loopback too.
+    private var etcdService: [Finding] {
+        guard root.keepsMember, let port = root.memberPort, (2378...2380).contains(port),
+            host.facts("/etc/systemd/system/multi-user.target.wants/etcd.service") != nil
+        else { return [] }
+        return [
+            Finding(
+                "etcd.service", .warning,
+                "the host's etcd.service uses ports 2379 and 2380 by default, which collide with etcd.listen",
+                remedy: "if nothing else uses it: systemctl disable --now etcd; or choose another port, such as 7445")
+        ]
+    }
 
     private func tool(_ need: ToolNeed) -> Finding {
         let check = "tool.\(need.name)"

@@ -44,6 +44,8 @@ package struct ExaminedRoot: Hashable, Sendable {
     package var blocks: [String: AddressBlock] = [:]
     /// Whether the root keeps an etcd member of its own.
     package var keepsMember: Bool
+    /// The client port of that member, where `etcd.listen` sets one; peers use the next.
+    package var memberPort: UInt16?
     /// Whether a daemon answers.
     package var daemonAnswers: Bool
 

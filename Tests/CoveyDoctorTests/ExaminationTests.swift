@@ -170,6 +170,10 @@ private struct Case: CustomTestStringConvertible, Sendable {
             Case("disk.state", .warning, "mount proc") { try $0.remove("/proc/self/mountinfo") },
             Case("tool.nft", .failure, "0.9.1 or later") { try $0.install("nft", saying: "nftables v0.8.8 (Old)") },
             Case("tool.etcd", .failure, "3.4 or later") { try $0.install("etcd", saying: "etcd Version: 3.3.25") },
+            Case("etcd.service", .warning, "systemctl disable --now etcd") { host in
+                host.root.memberPort = 2379
+                try host.write("/etc/systemd/system/multi-user.target.wants/etcd.service", "")
+            },
             Case("tool.mke2fs", .failure, "1.47 or later") { try $0.install("mke2fs", saying: "mke2fs 1.46.5") },
             Case("tool.qemu-img", .failure, "--reinstall qemu-utils") {
                 try $0.install("qemu-img", saying: "cannot open shared object file", code: 127)
