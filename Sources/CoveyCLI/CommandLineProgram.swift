@@ -22,6 +22,21 @@ package enum CommandLineProgram {
         await $extra.withValue(extra) { await $offline.withValue(offline) { await run(arguments) } }
     }
 
+    /// Reports an argument of this process that is not UTF-8, whose bytes Swift would replace silently.
+    ///
+    /// - Returns: The exit code of a usage error; nil if all arguments are valid.
+    package static func refuseArgumentsThatAreNotText() -> Int32? {
+        for index in 1..<max(1, Int(CommandLine.argc)) {
+            guard let raw = CommandLine.unsafeArgv[index], String(validatingCString: raw) == nil else { continue }
+            let error = CoveyError(
+                .invalid, "argument \(index) is not valid UTF-8",
+                remedy: "pass such bytes through standard input or a file, or let the guest's shell produce them")
+            Standard.error(ErrorText.lines(error))
+            return error.code.exitCode
+        }
+        return nil
+    }
+
     private static func run(_ arguments: [String]) async -> Int32 {
         if let plain = ExecCommand.plain(arguments) { return await plain.execute() }
         if let plain = MachineRun.plain(arguments) { return await plain.execute() }

@@ -13,6 +13,7 @@ struct CoveyProgram {
     static func main() async {
         // A peer that is gone is an error of the call, not the end of the program.
         signal(SIGPIPE, SIG_IGN)
+        if let code = CommandLineProgram.refuseArgumentsThatAreNotText() { exit(code) }
         let arguments = Array(CommandLine.arguments.dropFirst())
         exit(
             await CommandLineProgram.run(

@@ -13,8 +13,13 @@ struct EnvironmentOptions: ParsableArguments, Sendable {
 
     /// The variables. Reads the files.
     func variables(inheriting caller: [String: String] = ProcessEnvironment.all) throws -> [String: String] {
-        EnvironmentEntry.variables(
-            try envFile.flatMap { try EnvironmentEntry.read(file: $0) } + env, inheriting: caller)
+        let entries = try envFile.flatMap { try EnvironmentEntry.read(file: $0) } + env
+        for entry in entries where entry.value == nil {
+            guard let raw = getenv(entry.name), String(validatingCString: raw) == nil else { continue }
+            throw CoveyError(
+                .invalid, "the value of \(entry.name) is not valid UTF-8", remedy: "encode it, for example with base64")
+        }
+        return EnvironmentEntry.variables(entries, inheriting: caller)
     }
 }
 
