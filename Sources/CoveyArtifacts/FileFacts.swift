@@ -14,6 +14,8 @@ struct FileFacts: Equatable, Sendable {
     let links: Int
     /// Bytes that it takes on disk.
     let allocated: Int64
+    /// When its content changed last, in seconds since 1970.
+    let modified: Int
     /// Which file it is and when it changed last; another file or content has another one.
     let identity: [Int]
 
@@ -22,6 +24,15 @@ struct FileFacts: Equatable, Sendable {
         var information = stat()
         try check(followLinks ? "stat" : "lstat", path) {
             followLinks ? stat(path, &information) : lstat(path, &information)
+        }
+        self.init(information)
+    }
+
+    /// Looks at a path that need not be UTF-8, without following a link.
+    init(bytes path: [UInt8]) throws(SystemError) {
+        var information = stat()
+        guard lstat(path.map(CChar.init(bitPattern:)) + [0], &information) == 0 else {
+            throw SystemError("lstat", String(decoding: path, as: UTF8.self))
         }
         self.init(information)
     }
@@ -42,6 +53,7 @@ struct FileFacts: Equatable, Sendable {
             case _: .other
             }
         size = Int64(information.st_size)
+        modified = information.st_mtim.tv_sec
         links = Int(information.st_nlink)
         allocated = Int64(information.st_blocks) * 512
         identity = [

@@ -100,6 +100,17 @@ package func listFolder(_ path: String) throws(SystemError) -> [String] {
     return entries(stream).map { String(decoding: $0.dropLast().map(UInt8.init(bitPattern:)), as: UTF8.self) }.sorted()
 }
 
+/// The names in a directory as the kernel has them, sorted by their bytes, without `.` and `..`.
+package func listFolder(bytes path: [UInt8]) throws(SystemError) -> [[UInt8]] {
+    guard let stream = opendir(path.map(CChar.init(bitPattern:)) + [0]) else {
+        throw SystemError("opendir", String(decoding: path, as: UTF8.self))
+    }
+    defer { closedir(stream) }
+    return entries(stream).map { $0.dropLast().map(UInt8.init(bitPattern:)) }.sorted {
+        $0.lexicographicallyPrecedes($1)
+    }
+}
+
 /// The names that a folder's stream has, each with its NUL, without `.` and `..`.
 private func entries(_ stream: OpaquePointer) -> [[CChar]] {
     var names: [[CChar]] = []

@@ -93,6 +93,32 @@ struct SandboxTests {
         #expect(output.text == "done\n")
     }
 
+    @Test("an image keeps names that are not UTF-8, and dates after 2038")
+    func namesAndDates() async throws {
+        try await withScratch { folder in
+            let script = #"""
+                name=$(printf 'caf\351') && mkdir -p "tree/$name" && cd tree && echo text >"$name/$name"
+                setfattr -n trusted.note -v two "$name/$name" && touch -d 2103-01-01T12:00Z "$name/$name"
+                ln "$name/$name" link && touch -d 2040-01-01T12:00Z 'a "b"' && touch -d 2001-01-01T12:00Z old
+                """#
+            try await shell.run(["-ec", script], in: folder, limit: .seconds(60))
+            let (tree, image, pool) = ("\(folder)/tree", "\(folder)/image", BlockingPool())
+            let builder = Ext4Builder(label: "test", uuid: "636f7665-792d-6275-7379-000000000003", readOnly: false)
+            let content = try Ext4Builder.measure(tree, Cancellation())
+            try await builder.make(image, from: tree, size: .mebibytes(16), inodes: 64, pool: pool)
+            try await builder.copyTrustedAttributes(image, from: tree, content, pool: pool)
+            try await builder.settleAllTimes(image, content, script: "\(image).times", pool: pool)
+            try await Tool.e2fsck.run(["-fn", image], limit: .seconds(60))
+            for (request, expected) in [
+                ("stat /link", " 2103"), ("stat /link", "trusted.note"), ("stat /link", "Links: 2"),
+                ("stat \"/a \"\"b\"\"\"", " 2040"), ("stat /old", " 2001"),
+            ] {
+                let text = try await Tool.debugfs.run(["-R", request, image], limit: .seconds(60)).text
+                #expect(text.contains(expected), "\(text)")
+            }
+        }
+    }
+
     @Test("an image keeps owners, modes, attributes, links and devices that only root can read")
     func image() async throws {
         try await withScratch { folder in

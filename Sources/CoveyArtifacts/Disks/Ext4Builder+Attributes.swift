@@ -18,23 +18,24 @@ extension Ext4Builder {
             var buffer = [CChar](repeating: 0, count: 1 << 16)
             for path in content.paths {
                 try cancellation.check()
-                let file = folder + path
-                for name in try Self.trustedNames(of: file, &buffer) {
+                let file = (Array(folder.utf8) + path).map(CChar.init(bitPattern:)) + [0]
+                let shown = String(decoding: path, as: UTF8.self)
+                for name in try Self.trustedNames(of: file, shown, &buffer) {
                     count += 1
                     guard count <= Self.mostTrustedAttributes,
-                        !(name + path.utf8).contains(where: { $0 == 10 || $0 == 13 })
+                        !(name + path).contains(where: { $0 == 10 || $0 == 13 })
                     else {
                         throw CoveyError(
                             .unsupported, "the image has trusted.* attributes that cannot be stored",
                             remedy: "remove them, or register the image as an ext4 file")
                     }
                     let key = name.map { CChar(bitPattern: $0) } + [0]
-                    let size = try check("lgetxattr", file) { lgetxattr(file, key, &buffer, 1 << 16) }
+                    let size = try check("lgetxattr", shown) { lgetxattr(file, key, &buffer, 1 << 16) }
                     try makeFolder(values)
                     let value = try openFile("\(values)/\(count)", [.writeOnly, .create, .exclusive])
                     try writeAll(value.raw, buffer.prefix(size).map { UInt8(bitPattern: $0) })
                     script += "ea_set -f /values/\(count) ".utf8
-                    for word in [Array(path.utf8), name] { script += Self.quoted(word) }
+                    for word in [path, name] { script += Self.quoted(word) }
                     script.append(10)
                 }
             }
@@ -49,15 +50,15 @@ extension Ext4Builder {
         try await pool.run { @Sendable () throws in try removeTree(values) }
     }
 
-    private static func trustedNames(of file: String, _ buffer: inout [CChar]) throws -> [[UInt8]] {
+    private static func trustedNames(of file: [CChar], _ shown: String, _ buffer: inout [CChar]) throws -> [[UInt8]] {
         let size = llistxattr(file, &buffer, buffer.count)
-        guard size >= 0 || errno == ENOTSUP else { throw SystemError("llistxattr", file) }
+        guard size >= 0 || errno == ENOTSUP else { throw SystemError("llistxattr", shown) }
         return buffer.prefix(max(0, size)).map { UInt8(bitPattern: $0) }.split(separator: 0)
             .filter { $0.starts(with: "trusted.".utf8) }.map { Array($0) }
     }
 
     /// One argument of a debugfs command, and a space.
-    private static func quoted(_ word: [UInt8]) -> [UInt8] {
+    static func quoted(_ word: [UInt8]) -> [UInt8] {
         let quote = UInt8(ascii: "\"")
         let escaped: [UInt8] = word.flatMap { $0 == quote ? [quote, quote] : [$0] }
         return [quote] + escaped + [quote, UInt8(ascii: " ")]

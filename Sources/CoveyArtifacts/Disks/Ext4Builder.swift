@@ -47,33 +47,40 @@ struct Ext4Builder {
         var inodes: Int64 = 0
         /// Further names of files that were counted already.
         var furtherNames: Int64 = 0
-        /// The paths, from `/`, sorted within each folder.
-        var paths: [String] = []
+        /// The paths, from `/`, sorted within each folder. They need not be UTF-8.
+        var paths: [[UInt8]] = []
+        /// The files dated after 2038, with the number of 2^32 seconds that ext4 adds to their signed 32-bit time.
+        var lateFiles: [(path: [UInt8], epoch: Int)] = []
     }
 
     /// Measures a folder. Blocks.
     static func measure(_ folder: String, _ cancellation: Cancellation) throws -> Content {
         var content = Content()
         var shared: Set<[Int]> = []
-        func walk(_ path: String, _ inside: String) throws {
+        let slash = UInt8(ascii: "/")
+        func walk(_ inside: [UInt8]) throws {
             try cancellation.check()
-            let facts = try FileFacts(path)
+            let path = Array(folder.utf8) + inside
+            let facts = try FileFacts(bytes: path)
             content.inodes += 1
             if facts.kind != .folder, facts.links > 1, !shared.insert(facts.identity).inserted {
                 content.furtherNames += 1
             }
-            content.paths.append(inside.isEmpty ? "/" : inside)
+            let name = inside.isEmpty ? [slash] : inside
+            content.paths.append(name)
+            let epoch = (facts.modified + (1 << 31)) >> 32
+            if epoch > 0 { content.lateFiles.append((name, min(epoch, 3))) }
             switch facts.kind {
             case .folder:
-                let names = try listFolder(path)
-                content.blocks += 1 + Int64(names.reduce(0) { $0 + $1.utf8.count + 16 }) / block
-                for name in names { try walk("\(path)/\(name)", "\(inside)/\(name)") }
+                let names = try listFolder(bytes: path)
+                content.blocks += 1 + Int64(names.reduce(0) { $0 + $1.count + 16 }) / block
+                for name in names { try walk(inside + [slash] + name) }
             case .file: content.blocks += (facts.size + block - 1) / block
             case .link: content.blocks += facts.size < 60 ? 0 : 1
             case .other: break
             }
         }
-        try walk(folder, "")
+        try walk([])
         return content
     }
 
@@ -139,6 +146,12 @@ struct Ext4Builder {
                     lines += "set_inode_field <\(inode)> \(field)_extra 0\n".utf8
                 }
             }
+            // mke2fs 1.47.0 keeps only 32 bits of a time. A script cannot name a path with a line break.
+            for (path, epoch) in content.lateFiles where !path.contains(where: { $0 == 10 || $0 == 13 }) {
+                lines += "set_inode_field ".utf8
+                lines += Self.quoted(path)
+                lines += "mtime_extra \(epoch)\n".utf8
+            }
             try writeFileAtomically(script, lines)
         }
         try await Tool.debugfs.run(
@@ -151,10 +164,10 @@ struct Ext4Builder {
     /// Sets every inode's change time, which mke2fs takes from the folder, to one second after 1970,
     /// so that the file depends on nothing but names and content.
     func settleTimes(_ target: String, _ content: Content, script: String, pool: BlockingPool) async throws {
-        let lines = (content.paths + ["/lost+found"]).map { path in
-            "set_inode_field \"\(path.map { $0 == "\"" ? "\"\"" : String($0) }.joined())\" ctime 19700101000001\n"
+        let lines = (content.paths + [Array("/lost+found".utf8)]).flatMap { path -> [UInt8] in
+            Array("set_inode_field ".utf8) + Self.quoted(path) + Array("ctime 19700101000001\n".utf8)
         }
-        try await pool.run { @Sendable () throws in try writeFileAtomically(script, Array(lines.joined().utf8)) }
+        try await pool.run { @Sendable () throws in try writeFileAtomically(script, lines) }
         try await Tool.debugfs.run(
             ["-w", "-f", script, target], environment: ["E2FSPROGS_FAKE_TIME": "1"],
             sandbox: .sharing(reading: [script], writing: [target]), limit: .seconds(60))

@@ -25,7 +25,7 @@ struct BusyboxImage {
         let content = try await pool.run { cancellation in
             try fill(RootTree(folder: root), applets)
             let content = try Ext4Builder.measure(root, cancellation)
-            try RootTree(folder: root).settleTimes(content.paths)
+            try RootTree(folder: root).settleTimes(content.paths.map { String(decoding: $0, as: UTF8.self) })
             return content
         }
         progress("image", nil, nil, nil)

@@ -57,6 +57,28 @@ struct ImageSourceTests {
         #expect(try listFolder("\(host.root)/images/.uploads").isEmpty)
     }
 
+    @Test("names that are not UTF-8 and late dates survive in an image, and such an argument is refused")
+    func names() async throws {
+        let host = try await TestHost.current()
+        let tree = "\(host.folder)/names"
+        try await Self.makeTree(tree, applets: ["sh", "stat"])
+        let script = #"""
+            touch -d 2103-01-01T00:00Z "$1/home/$(printf 'caf\351')" && tar -C "$1" --format=pax -cf "$1.tar" .
+            """#
+        try await runScript(script, tree)
+        for (name, source) in [("names-tar", "\(tree).tar"), ("names-tree", tree)] {
+            try await host.succeed("image", "register", name, source)
+            let ran = try await host.succeed("run", "--rm", name, "--", "sh", "-c", "stat -c '%Y %n' /home/*")
+            #expect(ran.bytes == Array("4197052800 /home/caf".utf8) + [0xE9, 10], "\(ran)")
+        }
+        for words in [#"printf "$bad""#, #"-e bad printenv"#] {
+            let line = #"export bad=$(printf '\377'); "$0" exec vm "# + words
+            let refused = try await runProgram(
+                "/bin/sh", ["-c", line, host.programs.covey], environment: ["COVEY_HOST": host.socket])
+            #expect(refused.code != 0 && refused.error.contains("not valid UTF-8"), "\(refused)")
+        }
+    }
+
     @Test("in a machine whose image has no modprobe the drivers load all the same, also by themselves")
     func modulesWithoutModprobe() async throws {
         let host = try await TestHost.current()
