@@ -111,6 +111,33 @@ import Testing
         }
     }
 
+    /// Stands in for a request to a slow guest, which holds the worker until its session is closed.
+    private struct SlowRequest: ReconcileHook {
+        let vm: MachineContext
+        let entered: AsyncStream<Void>.Continuation
+
+        func reconcile(_ machine: VirtualMachine) async throws {
+            guard machine.spec.description == "slow", !machine.spec.deleting, let link = vm.run?.link,
+                let session = link.session as? SimulatedSession
+            else { return }
+            entered.finish()
+            while link.session as? SimulatedSession === session { try await Task.sleep(for: .milliseconds(5)) }
+        }
+    }
+
+    @Test("a forced removal does not wait for a request to a slow guest")
+    func slow() async throws {
+        try await Rig.with { rig in
+            let (entries, entered) = AsyncStream<Void>.makeStream()
+            try rig.start(hooks: { [SlowRequest(vm: $0, entered: entered)] })
+            let id = try await running(rig)
+            _ = try await rig.repositories.machines.updateSpec(id) { $0.description = "slow" }
+            try await entries.end()
+            try await rig.want(id, .deleteMachine) { ($0.wanted, $0.deleting, $0.stopMode) = (.stopped, true, .kill) }
+            try await rig.wait(id, "gone") { $0 == nil }
+        }
+    }
+
     @Test("the next daemon completes a graceful removal")
     func adoption() async throws {
         try await Rig.with { rig in

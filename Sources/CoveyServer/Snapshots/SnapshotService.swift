@@ -54,6 +54,9 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
                 remedy: "covey pool rm \(pool.metadata.name)",
                 resource: ResourceReference("snapshot", snapshot.metadata.name))
         }
+        for copy in [snapshot] + replicas {
+            try await context.repositories.tasks.checkUnused(copy.metadata, kind: "snapshot")
+        }
         for replica in replicas where !replica.spec.deleting {
             _ = try await context.repositories.snapshots.requestRemoval(
                 replica.metadata.id, node: context.settings.node, requestID: context.requestID(""))

@@ -57,6 +57,9 @@ package struct MachineValidation: Sendable {
         try check(labels: claim.labels)
         try check(environment: claim.environment)
         try claim.egress?.check()
+        if let exec = claim.commandExec, !(1...64).contains(exec.utf8.count) {
+            throw CoveyError(.invalid, "command_exec must have 1 to 64 bytes", remedy: "use the exec's request id")
+        }
         if let ttl = claim.ttl { try MachineLife.check(ttl, "--ttl") }
     }
 
