@@ -21,6 +21,20 @@ struct CompleteOutputTests {
         #expect(try await host.succeed("task", "run", "busybox", "sh", "-c", script).text == "last\n")
     }
 
+    @Test("a task run whose reader falls behind the log's size fails, although the task succeeds")
+    func slowTaskReader() async throws {
+        let host = try await TestHost.current()
+        let script = #"""
+            ("$1" task run --name flood busybox head -c 30000000 /dev/zero; echo "code $?" >&2) |
+                (head -c 1; "$1" task wait flood; cat) >/dev/null
+            """#
+        let outcome = try await runProgram(
+            "/bin/sh", ["-c", script, "sh", host.programs.covey], environment: ["COVEY_HOST": host.socket],
+            limit: .seconds(400))
+        #expect(outcome.error.contains("some of its output was lost"), "\(outcome)")
+        #expect(outcome.error.hasSuffix("code 125\n"), "\(outcome)")
+    }
+
     @Test("concurrent execs on a throttled VM each run once, and return their own exit code")
     func throttled() async throws {
         let host = try await TestHost.current()
@@ -77,5 +91,30 @@ struct OutageOutputTests {
         let isComplete = whole.lines == ["up"] + (1...200_000).map { "\($0)" }
         #expect(isComplete, "\(whole.lines.count) lines")
         try await host.succeed("rm", "-f", "whole")
+    }
+}
+
+@Suite("Output during a long outage", .tags(.machine), .host(templates: false))
+struct LongOutputTests {
+    @Test("the main process outlives a long outage, and run then fails because output was lost")
+    func lost() async throws {
+        let host = try await TestHost.current()
+        let (script, log) = ("echo up; sleep 6; seq 200000; echo written >/dev/console", "\(host.folder)/client.log")
+        let client = try Child(
+            [host.programs.covey, "run", "--name", "gap", "busybox", "sh", "-c", script],
+            environment: ["COVEY_HOST": host.socket], log: log)
+        defer { try? client.send(SIGKILL) }
+        try await eventually("the command runs", within: .seconds(120)) { try readText(log).contains("up\n") }
+        let console = "\(host.root)/vms/\(try await host.inspect("gap").id)/logs/console.log"
+        // A client that noticed the outage would give up before the guest does.
+        try client.send(SIGSTOP)
+        try await host.killDaemon()
+        try await eventually("the command goes on", within: .seconds(180)) { try readText(console).contains("written") }
+        try await host.start()
+        try client.send(SIGCONT)
+        #expect(try await client.end(within: .seconds(120)) == .exited(125))
+        let said = String(decoding: try readFile(log).suffix(400), as: UTF8.self)
+        #expect(said.contains("bytes of output were lost; the command itself exited with code 0"), "\(said)")
+        try await host.succeed("rm", "-f", "gap")
     }
 }

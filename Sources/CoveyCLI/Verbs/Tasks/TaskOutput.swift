@@ -9,9 +9,18 @@ final class TaskOutput: Sendable {
     private let quiet: Bool
     private let streams: StandardStreams
     private let lastNote = Mutex<String?>(nil)
+    private let hasGap = Mutex(false)
 
     init(_ client: CoveyClient, quiet: Bool) throws {
         (self.client, self.quiet, streams) = (client, quiet, try StandardStreams())
+    }
+
+    /// Errors: ``ErrorCode/corrupt`` if some of the output of a task that succeeded could not be printed.
+    func checkComplete(_ task: BatchTask) throws(CoveyError) {
+        guard task.status.phase == .succeeded, hasGap.withLock({ $0 }) else { return }
+        throw CoveyError(
+            .corrupt, "task \(task.metadata.name) succeeded, but some of its output was lost",
+            remedy: "a log keeps its newest 12 to 16 MiB; write large output to a file and use --collect")
     }
 
     /// Prints from the newest attempt on until the task has its result; an array's tasks one after the other.
@@ -69,6 +78,7 @@ final class TaskOutput: Sendable {
                     ) { [self] piece in
                         guard let (new, dropped) = position.withLock({ $0.advance(over: piece) }) else { return }
                         if dropped > 0 {
+                            hasGap.withLock { $0 = true }
                             Standard.error(
                                 "covey: the output is truncated: \(ByteCount(dropped).rounded) were dropped\n")
                         }
@@ -79,6 +89,8 @@ final class TaskOutput: Sendable {
             } catch let error as CoveyError where follow && error.code == .unavailable {
                 let now = try await client.result(of: task) { _ in true }
                 guard now.status.openAttempt?.number == attempt.number else {
+                    let result = now.status.attempts.first { $0.number == attempt.number }?.result
+                    if result?.outcome == .succeeded { hasGap.withLock { $0 = true } }
                     return Standard.error(
                         "covey: the output of attempt \(attempt.number) is incomplete: \(error.message)\n")
                 }

@@ -138,7 +138,11 @@ struct TaskRunCommand: Verb {
         let (signals, output) = (SignalStream([SIGINT, SIGTERM]), try TaskOutput(client, quiet: global.quiet))
         defer { signals.stop() }
         return try await withThrowingTaskGroup(of: BatchTask.self) { group in
-            group.addTask { try await output.follow(task) }
+            group.addTask {
+                let ended = try await output.follow(task)
+                try output.checkComplete(ended)
+                return ended
+            }
             group.addTask {
                 var received = signals.signals.makeAsyncIterator()
                 if await received.next() != nil { _ = try await client.cancelTask("\(task.metadata.id)") }
