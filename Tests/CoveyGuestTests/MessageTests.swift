@@ -34,7 +34,7 @@ import Testing
         .mountDisk(GuestMount(serial: "covey-vol-0123456789", path: "/data", content: .ext4, readOnly: true)),
         .releaseDisk(GuestMount(serial: "covey-vol-0123456789", path: "/dev/x", content: .raw, readOnly: false)),
         .configure(GuestConfiguration(purpose: .idle, identity: "0123456789abcdef0123456789abcdef")),
-        .flush, .hold, .goOn(GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [1, 2, 3])),
+        .hold, .goOn(GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [1, 2, 3])),
         .goOn(
             GuestGoingOn(
                 clock: Timestamp(milliseconds: 7), seed: [1, 2, 3],
@@ -42,7 +42,7 @@ import Testing
         .goOn(
             GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [], copy: GuestCopy(identity: "", hostname: "h"))),
         .goOn(GuestGoingOn(clock: Timestamp(milliseconds: 7), seed: [], copy: MessageTests.itself)),
-        .goOn(MessageTests.sharing),
+        .goOn(MessageTests.sharing), .flush,
     ]
 
     private static var sharing: GuestGoingOn {

@@ -4,6 +4,9 @@ import Testing
 
 @Suite("A host that is busy", .tags(.machine), .serialized, .host)
 struct BusyHostTests {
+    @Test("in a soak, 200 concurrent execs on a throttled VM each run once")
+    func execs() async throws { try await CompleteOutputTests().throttled() }
+
     @Test("every boot in a row comes up while busy loops take the processors")
     func boots() async throws {
         let host = try await TestHost.current()

@@ -71,7 +71,7 @@ struct CompleteOutputTests {
     }
 }
 
-@Suite("Output while the daemon is down", .tags(.machine), .host(templates: false))
+@Suite("Output while the daemon is down", .tags(.machine), .serialized, .host(templates: false))
 struct OutageOutputTests {
     @Test("run loses no output during a daemon restart")
     func restart() async throws {
@@ -92,10 +92,7 @@ struct OutageOutputTests {
         #expect(isComplete, "\(whole.lines.count) lines")
         try await host.succeed("rm", "-f", "whole")
     }
-}
 
-@Suite("Output during a long outage", .tags(.machine), .host(templates: false))
-struct LongOutputTests {
     @Test("the main process outlives a long outage, and run then fails because output was lost")
     func lost() async throws {
         let host = try await TestHost.current()
