@@ -64,6 +64,7 @@ final class HostCarrier: Sendable {
             let plan = LinkPlan(
                 wanted, links: present, addresses: try links.addresses(), names: names, hasIPv6: hasIPv6)
             var pass = Pass(problems: plan.problems)
+            pass.hostBridges = present.filter { $0.kind == "bridge" && !isOurs($0.name) }.map(\.name)
             for link in plan.removals where link.isTap { try links.remove(link) }
             for bridge in plan.bridges {
                 do {
@@ -113,6 +114,7 @@ final class HostCarrier: Sendable {
         var problems: [NetworkProblem]
         var bridges: [NetworkID: Int32] = [:]
         var taps: [(tap: LinkPlan.Tap, name: String)] = []
+        var hostBridges: [String] = []
 
         init(problems: [NetworkProblem]) { self.problems = problems }
 
@@ -149,16 +151,16 @@ final class HostCarrier: Sendable {
                 try firewall.remove()
             }
         } else {
-            plan.quiet = try settings(&state).quiet
+            plan.unforwarded = try settings(&state).unforwarded
+            plan.hostBridges = pass.hostBridges
             try firewall.apply(plan, repairs: repairs)
             let version6 = hasIPv6 && networks.contains { $0.spec.block6 != nil }
             var settings = try settings(&state)
-            let before = settings.quiet
             try beforeStep()
             try settings.forward(version6: version6) { self.isOurs($0) }
             state.settings = settings
-            if settings.quiet != before {
-                plan.quiet = settings.quiet
+            if settings.unforwarded != plan.unforwarded {
+                plan.unforwarded = settings.unforwarded
                 try firewall.apply(plan, repairs: repairs)
             }
         }

@@ -43,6 +43,13 @@ struct HostSetting: Hashable, Sendable {
     }
 }
 
+/// Links of the host between which one address family was not forwarded. The firewall keeps it that way.
+struct UnforwardedLinks: Hashable, Sendable {
+    let isVersion6: Bool
+    let from: [String]
+    let to: [String]
+}
+
 /// Settings of the host that we changed, with what they were before, in a file: written before the change.
 struct HostSettings: Sendable {
     /// What stands in the file.
@@ -58,7 +65,7 @@ struct HostSettings: Sendable {
         var boot: String
         /// In the order in which they are put back.
         var entries: [Entry] = []
-        /// Links between which nothing was forwarded before.
+        /// Unused; earlier releases require the key.
         var quiet: [String] = []
     }
 
@@ -79,8 +86,21 @@ struct HostSettings: Sendable {
         }
     }
 
-    /// Links between which nothing was forwarded before we turned forwarding on, and nothing shall be.
-    var quiet: [String] { record.quiet }
+    /// What the host did not forward before Covey turned forwarding on, for each address family.
+    var unforwarded: [UnforwardedLinks] {
+        [false, true].compactMap { isVersion6 in
+            let prefix = isVersion6 ? "net/ipv6/" : "net/ipv4/"
+            let links = record.entries.compactMap { entry -> (name: String, before: String)? in
+                guard entry.key.hasPrefix(prefix), entry.key.hasSuffix("/forwarding"),
+                    let link = HostSetting(entry.key).link, link != "lo"
+                else { return nil }
+                return (link, entry.before)
+            }
+            // IPv4 is forwarded from each link that has the setting. IPv6 has only the global one.
+            let sources = links.filter { isVersion6 || $0.before == "0" }.map(\.name)
+            return sources.isEmpty ? nil : UnforwardedLinks(isVersion6: isVersion6, from: sources, to: links.map(\.name))
+        }
+    }
 
     /// Turns forwarding on. `isOurs` tells our own links, which need no record.
     mutating func forward(version6: Bool, isOurs: (String) -> Bool) throws {
@@ -95,7 +115,6 @@ struct HostSettings: Sendable {
         let along =
             [HostSetting("net/ipv4/conf/all/accept_redirects")] + (try HostSetting.ofLinks("ipv4", "forwarding"))
         try note([forwarding] + along.filter { $0.link.map { !isOurs($0) } ?? true })
-        try silence(try HostSetting.ofLinks("ipv4", "forwarding"), isOurs)
         try forwarding.set("1")
     }
 
@@ -108,15 +127,8 @@ struct HostSettings: Sendable {
             setting.value == "1" && setting.link.map { !isOurs($0) } ?? false
         }
         try note([forwarding] + (links + listening).filter { $0.link.map { !isOurs($0) } ?? true })
-        try silence(links, isOurs)
         for setting in listening { try setting.set("2") }
         try forwarding.set("1")
-    }
-
-    private mutating func silence(_ settings: [HostSetting], _ isOurs: (String) -> Bool) throws {
-        let links = settings.compactMap(\.link).filter { $0 != "lo" && !isOurs($0) }
-        record.quiet = Set(record.quiet + links).sorted()
-        try save()
     }
 
     private mutating func note(_ settings: [HostSetting]) throws {

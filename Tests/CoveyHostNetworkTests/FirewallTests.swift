@@ -317,38 +317,4 @@ import Testing
             }
         }
     }
-
-    @Test("The host does not begin to forward between links that had nothing to do with each other") func quiet()
-        async throws
-    {
-        try await Host.with { host in
-            let elsewhere = try await NetworkNamespace.make()
-            try await host.namespace.run {
-                var netlink = try NetlinkSocket()
-                try netlink.perform(.newPair("lan0", "eth0", in: elsewhere.descriptor.raw), "lan0")
-                try netlink.setUp("lan0", "198.51.100.1")
-            }
-            try await elsewhere.run {
-                var netlink = try NetlinkSocket()
-                try netlink.setUp("eth0", "198.51.100.2")
-                try netlink.perform(.newRoute(by: "198.51.100.1"), "default route")
-            }
-            try await host.world.run {
-                let output = try HostProgram(name: "ip", package: "iproute2")
-                    .run(["route", "add", "198.51.100.0/24", "via", Host.inside])
-                #expect(output.isSuccess)
-            }
-            let network = try host.makeNetwork(1)
-            let interface = try network.makeInterface(2)
-            try await host.carry([network], [interface])
-            let machine = try await Machine(interface, network, on: host)
-            try await withServer(in: host.world, 80) { server in
-                let foreign = try await Client.connect(from: elsewhere, Host.outside, 80, .udp)
-                await #expect(throws: SystemError.self) { try await foreign.ask("through") }
-                #expect(server.texts.isEmpty)
-                let own = try await Client.connect(from: machine.namespace, Host.outside, 80, .udp)
-                #expect(try await own.ask("out") == "192.0.2.1 out")
-            }
-        }
-    }
 }

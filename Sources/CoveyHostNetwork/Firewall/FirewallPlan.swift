@@ -33,8 +33,10 @@ struct FirewallPlan: Hashable, Sendable {
     var machines: [Machine] = []
     /// The ports that are held and lead to machines.
     var ports: [Port] = []
-    /// Links between which nothing is forwarded, since nothing was before we turned forwarding on.
-    var quiet: [String] = []
+    /// What stays unforwarded although Covey turned forwarding on.
+    var unforwarded: [UnforwardedLinks] = []
+    /// The bridges of other programs.
+    var hostBridges: [String] = []
     /// Whether IPv6 is carried.
     var hasIPv6: Bool
     /// The addresses of the cluster's nodes; nil on a standalone host.

@@ -8,7 +8,19 @@ enum FirewallRules {
     static func routed(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.bridgePrefix)*\""
         return forwarding(ours) + policies(plan) + toHost(ours) + ports() + translation(ours)
-            + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
+            + unforwarded(plan) + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
+    }
+
+    /// Drops what the host routes between its own links only because Covey turned forwarding on.
+    private static func unforwarded(_ plan: FirewallPlan) -> [String] {
+        func list(_ links: [String]) -> String { "{ \(links.map { "\"\($0)\"" }.joined(separator: ", ")) }" }
+        return ["chain unforwarded {", "type filter hook forward priority filter; policy accept;"]
+            // With br_netfilter, frames that a bridge switches pass this hook too.
+            + plan.hostBridges.filter { bridge in plan.unforwarded.contains { $0.from.contains(bridge) } }
+            .map { "iifname \(list([$0])) oifname \(list([$0])) accept" }
+            + plan.unforwarded.map {
+                "meta nfproto \($0.isVersion6 ? "ipv6" : "ipv4") iifname \(list($0.from)) oifname \(list($0.to)) drop"
+            } + ["}"]
     }
 
     /// Keeps the networks of restricted tenants from private addresses. A chain of its own comes before the egress
@@ -68,7 +80,6 @@ enum FirewallRules {
             "chain forward {", "type filter hook forward priority filter; policy accept;",
             "iifname \(ours) goto from_machine",
             "oifname \(ours) goto to_machine",
-            "iifname @quiet oifname @quiet drop",
             "}",
             "chain from_machine {",
             "ct state established,related accept",

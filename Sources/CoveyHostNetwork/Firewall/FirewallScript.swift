@@ -117,7 +117,6 @@ extension FirewallScript {
         machineSets()
         portSets()
         openingSets(recreates)
-        set("quiet", "ifname", plan.quiet.map(quoted))
         lines += FirewallRules.routed(plan)
         lines.append("}")
     }
