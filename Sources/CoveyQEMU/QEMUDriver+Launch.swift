@@ -128,12 +128,13 @@ extension QEMUDriver {
 
     /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.
     static func limits(_ plan: LaunchPlan) -> ResourceLimits {
+        let guest = plan.state?.template == nil ? plan.memory : plan.memory.costWithTemplate
         let overhead = ByteCount.mebibytes(256).bytes + ByteCount.mebibytes(16).bytes * Int64(plan.cpus)
         let cache = plan.accelerator == .kvm ? 0 : QEMUCommandLine.translationCache.bytes
-        let tables = plan.memory.bytes / 128
+        let tables = guest.bytes / 128
         // A thread a CPU, up to 64 for the disks, and a handful of QEMU's own.
         return ResourceLimits(
-            memory: ByteCount(plan.memory.bytes + overhead + cache + tables), tasks: plan.cpus + 96,
+            memory: ByteCount(guest.bytes + overhead + cache + tables), tasks: plan.cpus + 96,
             cpus: plan.cpuLimit, openFiles: 1024)
     }
 

@@ -13,11 +13,12 @@ extension QEMUDriver: SharingVMMDriver {
 }
 
 extension SavedMemory {
-    /// Makes memory of a state that anybody can map, and nobody can change; nil where the state is not understood. Blocks.
+    /// Makes memory of a state that anybody can map, and nobody can change. Blocks. Nil if the state is not understood,
+    /// or if the host could not hold both the template and a VM that changes all of it.
     fileprivate static func share(
         _ state: SharedDescriptor, _ size: ByteCount, devices: SharedDescriptor, _ cancellation: Cancellation
     ) throws -> SharedDescriptor? {
-        try MemoryLeft.check(for: min(size, ByteCount(try FileFacts(descriptor: state.raw).size)))
+        if let left = try MemoryLeft.bytes(), left < size.costWithTemplate { return nil }
         let name = "covey-template"
         let memory = SharedDescriptor(
             FileDescriptor(owning: try check("memfd_create", name) { covey_guest_memory(name, size.bytes) }))

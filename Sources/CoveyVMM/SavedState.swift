@@ -21,6 +21,14 @@ package struct SavedState: Hashable, Sendable {
     package var memory: SharedDescriptor? { template ?? own }
 }
 
+extension ByteCount {
+    /// The most that a guest with this much memory costs the host if it maps a template.
+    ///
+    /// Linux fills a hole of the template at the first access, and only then copies the page. The template is sealed, so
+    /// the hole cannot be punched again. VMs that share a template pay for its holes once.
+    package var costWithTemplate: ByteCount { ByteCount(2 * bytes) }
+}
+
 /// A VMM that can be written to a file and go on from there in another process.
 package protocol SavingVMM: PausableVMM {
     /// Stops the CPUs and writes guest memory and devices to a file, whose writer it is until it returns. Afterwards the
@@ -67,8 +75,7 @@ package protocol SharingVMMDriver: VMMDriver {
     /// goes on from the two as from those of ``TemplateVMM/becomeTemplate(devices:within:)``.
     ///
     /// - Parameter memory: How much the VMM had.
-    /// - Returns: Nil where the file is not understood: a VMM can still go on from it with memory of its own.
-    /// - Throws: ``ErrorCode/exhausted`` where the host has no room for it.
+    /// - Returns: Nil if the file is not understood or the host is short of memory. A VMM can still restore it privately.
     func makeTemplate(
         of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
     ) async throws -> SharedDescriptor?

@@ -289,7 +289,7 @@ import Testing
     @Test("more copies than the host has room for are refused before anything is stopped")
     func room() async throws {
         try await Rig.with { rig in
-            try rig.start(memoryLeft: .mebibytes(20 * 80))
+            try rig.start(memoryLeft: .mebibytes(2 * 256 + 20 * 80))
             let id = try await running(rig) { $0.memory = .mebibytes(256) }
             let operation = try await rig.wait(fork(rig, id, (0..<1000).map { "n\($0)" }))
             #expect(operation.status.error?.code == .exhausted)

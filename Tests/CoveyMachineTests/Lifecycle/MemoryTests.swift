@@ -84,6 +84,31 @@ struct MemoryTests {
         try await host.succeed("vm", "rm", "-f", "mold-2")
     }
 
+    @Test("a VM, its fork, a pool's VM and a restored snapshot each fill their memory and keep running")
+    func filled() async throws {
+        let host = try await TestHost.current()
+        // A guest's kernel takes a larger part of a small VM.
+        let (size, part) = Soak.isOn ? (2048, 90) : (768, 80)
+        try await host.create("large", "--memory", "\(size)M")
+        try await host.succeed("snapshot", "create", "large", "empty", limit: .seconds(180))
+        try await host.succeed("fork", "large", "--name", "forked", limit: .seconds(180))
+        try await host.succeed("snapshot", "restore", "empty", "--as", "restored", limit: .seconds(180))
+        try await host.succeed("pool", "create", "warm", "--from", "empty", "--size", "1", limit: .seconds(180))
+        let mebibytes = size * part / 100
+        let fill = """
+            mkdir /fill && mount -t tmpfs -o size=100% fill /fill &&
+            dd if=/dev/zero of=/fill/all bs=1M count=\(mebibytes) 2>/dev/null && du -m /fill/all
+            """
+        let commands = ["large", "forked", "restored"].map { ["exec", $0] } + [["run", "--rm", "--pool", "warm"]]
+        for command in commands {
+            let outcome = try await host.run(command + ["--", "sh", "-c", fill], limit: .seconds(400))
+            #expect(outcome.code == 0 && outcome.text.hasPrefix("\(mebibytes)\t"), "\(command): \(outcome)")
+            if command[0] == "exec" { try await host.succeed("vm", "rm", "-f", command[1]) }
+        }
+        try await host.succeed("pool", "rm", "warm")
+        try await host.succeed("snapshot", "rm", "empty")
+    }
+
     /// Whether any process has the memory that a machine was started with.
     private func isThere(memoryOf id: String) throws -> Bool {
         try HostProcess.all().contains { process in

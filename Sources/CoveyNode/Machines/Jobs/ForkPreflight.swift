@@ -46,13 +46,18 @@ struct ForkPreflight {
         return (vmm, record)
     }
 
+    /// As at a start, any one of the VMs must be able to use all of its memory.
     private func checkMemory(for copies: Int, of machine: VirtualMachine) async throws {
+        guard copies > 0, let left = try await vm.pool.run({ try memoryLeft() }) else { return }
         let each = Self.vmmOverhead.bytes + machine.spec.memory.bytes / Self.dirtyDivisor
-        guard let left = try await vm.pool.run({ try memoryLeft() }), left.bytes / each < copies else { return }
+        let growth = machine.spec.memory.costWithTemplate
+        let fitting = max(0, left.bytes - growth.bytes) / each
+        guard fitting < copies else { return }
         throw CoveyError(
             .exhausted,
-            "the host has memory for \(left.bytes / each) copies of vm \(machine.metadata.name), but \(copies) were "
-                + "requested: \(left.rounded) available, \(ByteCount(each).rounded) needed for each",
+            "the host has memory for \(fitting) copies of vm \(machine.metadata.name), but \(copies) were "
+                + "requested: \(left.rounded) available, \(growth.rounded) needed for the shared memory and one VM that "
+                + "uses all of its own, and \(ByteCount(each).rounded) for each copy",
             remedy: "stop other VMs, or request fewer copies")
     }
 }
