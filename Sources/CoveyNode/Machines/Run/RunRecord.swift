@@ -102,10 +102,8 @@ package struct RunRecord: Hashable, Codable, Sendable {
         guard accelerator == self.accelerator else {
             return "the memory was saved under \(self.accelerator.rawValue), but this host uses \(accelerator.rawValue)"
         }
-        if accelerator == .kvm, let here = processor, let there = self.processor, here != there {
-            return "the memory was saved on processor \(there), but this host has \(here)"
-        }
-        return nil
+        guard accelerator == .kvm, let here = processor, let there = self.processor else { return nil }
+        return Processor(here).obstacle(toGuestOf: Processor(there))
     }
 
     /// The first two numbers of a version: within a series a VMM reads what an earlier one wrote.
