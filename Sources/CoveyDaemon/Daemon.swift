@@ -154,6 +154,7 @@ package struct Daemon: Sendable {
         registries.architecture = host.architecture
         let layers = RegistryImages(
             blobs: "\(paths.images)/blobs", credentials: paths.credentials, settings: registries)
+        try await pool.run { _ = paths.reserve.makeRoom(for: .start) }
         let disks = try await DiskProbe(
             images: paths.images, machines: paths.machines, instance: identity.instance
         ).run(settings.diskStrategy)
@@ -189,6 +190,8 @@ package struct Daemon: Sendable {
                 try Examination.beforeStart(
                     .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
             })
+        machineHost.reserve = paths.reserve
+        machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
         machineHost.settings.address = membership?.address
         machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
         machineHost.peers = peers.map { PeerMachines($0, repositories: repositories) }
@@ -201,7 +204,7 @@ package struct Daemon: Sendable {
         try await access.sweep(keeping: try await repositories.images.awaitedAccess())
         let anchor = try await repositories.nodes.auditHead(of: identity.node)
         let audit = try await pool.run { [logger] in
-            try AuditLog(directory: paths.audit, node: nodeName, anchor: anchor, now: now, logger: logger)
+            AuditLog(directory: paths.audit, node: nodeName, anchor: anchor, now: now, logger: logger)
         }
         let server = try APIServer(
             settings: serverSettings(identity, host), repositories: repositories,
@@ -213,7 +216,7 @@ package struct Daemon: Sendable {
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])
             }, controls: controls, verifyJWT: settings.remote.oidc.map(Self.verifier), cluster: cluster, peers: peers,
-            audit: audit, logger: logger)
+            audit: audit, reserve: paths.reserve, logger: logger)
         try await makeDefaultNetwork(networking.host, repositories)
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
         let report = NodeReport(
@@ -332,6 +335,7 @@ package struct Daemon: Sendable {
     }
 
     static func identity(_ paths: DaemonPaths, _ ids: IdentifierSource) throws -> Identity {
+        paths.reserve.makeRoom(for: .start)
         // Those who may use the socket must be able to enter its folder; the others are ours alone.
         try makeFolder(parentFolder(paths.socket), mode: 0o755)
         for folder in [paths.state, paths.images, paths.kernels, paths.volumes, paths.machines, paths.run] {

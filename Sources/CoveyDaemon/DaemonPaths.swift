@@ -1,4 +1,5 @@
 package import CoveyNode
+internal import CoveySystem
 
 /// Where a daemon keeps what, and where its other two programs lie.
 package struct DaemonPaths: Hashable, Sendable {
@@ -44,6 +45,9 @@ package struct DaemonPaths: Hashable, Sendable {
 
     /// The audit log.
     package var audit: String { "\(state)/audit" }
+
+    /// Space that is kept for a full disk.
+    var reserve: DiskReserve { DiskReserve(in: state) }
 
     /// Callers' credentials until their pulls have ended.
     package var credentials: String { "\(run)/credentials" }

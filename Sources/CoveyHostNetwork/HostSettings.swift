@@ -98,7 +98,8 @@ struct HostSettings: Sendable {
             }
             // IPv4 is forwarded from each link that has the setting. IPv6 has only the global one.
             let sources = links.filter { isVersion6 || $0.before == "0" }.map(\.name)
-            return sources.isEmpty ? nil : UnforwardedLinks(isVersion6: isVersion6, from: sources, to: links.map(\.name))
+            return sources.isEmpty
+                ? nil : UnforwardedLinks(isVersion6: isVersion6, from: sources, to: links.map(\.name))
         }
     }
 

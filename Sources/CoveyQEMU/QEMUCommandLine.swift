@@ -103,7 +103,7 @@ struct QEMUCommandLine: Sendable {
 
     private var accelerator: [String] {
         switch plan.accelerator {
-        case .kvm: ["-accel", "kvm", "-cpu", "host"]
+        case .kvm: ["-accel", "kvm", "-cpu", plan.nestedVirtualization ? "host" : "host,-vmx,-svm"]
         case .tcg, .auto:
             [
                 "-accel", "tcg,tb-size=\(Self.translationCache.bytes >> 20),thread=multi",
@@ -139,7 +139,8 @@ struct QEMUCommandLine: Sendable {
         // Without the second a guest ignores what is plugged into a port.
         arguments.append(plan.slots > 0 ? "pcie_ports=native" : "pci=off")
         switch plan.accelerator {
-        case .kvm: break
+        // A restored guest's watchdog takes the jump against kvm-clock for an unstable TSC.
+        case .kvm: arguments.append("tsc=nowatchdog")
         case .tcg, .auto:
             if let hostTSC {
                 // The guest's own calibration against the PIT fails at random on a busy host.

@@ -61,11 +61,15 @@ package final class QEMUMachine: PausableVMM {
 }
 
 extension VMMEvent {
-    /// What a QEMU's event means; nil for those that are of no interest. Source: QEMU, qapi/run-state.json, qapi/char.json.
+    /// What a QEMU's event means; nil for those that are of no interest. Source: QEMU, qapi/*.json.
     init?(_ event: QMPEvent) {
         switch event.name {
         case "RESUME": self = .resumed
         case "STOP": self = .paused
+        case "BLOCK_IO_ERROR":
+            // QEMU's default is to stop for ENOSPC, and to report other errors to the guest.
+            guard event.data["action"]?.text == "stop" else { return nil }
+            self = .diskFull
         case "VSERPORT_CHANGE":
             guard event.data["id"]?.text == QEMUCommandLine.guestPort else { return nil }
             self = .guestChannel(open: event.data["open"] == .bool(true))

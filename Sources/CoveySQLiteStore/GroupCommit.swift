@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyStore
+internal import CoveySystem
 internal import GRDB
 internal import Synchronization
 
@@ -26,6 +27,7 @@ final class GroupCommit: Sendable {
     }
 
     private static let groupLimit = 256
+    private static let retriesOnFullDisk = 3
 
     private let pool: DatabasePool
     private let path: String
@@ -45,6 +47,15 @@ final class GroupCommit: Sendable {
     /// Errors: what the work throws; ``ErrorCode/exhausted``, ``ErrorCode/unavailable``,
     /// ``ErrorCode/outcomeUnknown`` from the commit.
     func submit<T: Sendable>(_ work: @escaping @Sendable (inout WriteContext) throws -> T) async throws -> T {
+        // A commit that finds the disk full releases a part of the reserve, which another writer may take first.
+        for _ in 0..<Self.retriesOnFullDisk {
+            do { return try await submitOnce(work) } catch let error as CoveyError where error.code == .exhausted {}
+        }
+        return try await submitOnce(work)
+    }
+
+    private func submitOnce<T: Sendable>(_ work: @escaping @Sendable (inout WriteContext) throws -> T) async throws -> T
+    {
         try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<T, any Error>) in
             let job = Job(
                 perform: { context in
@@ -139,6 +150,7 @@ final class GroupCommit: Sendable {
                     // SQLite has rolled back by itself; the next commit begins anew either way.
                 }
             }
+            DiskReserve(in: parentFolder(path)).makeRoom(for: .record)
             note(failure)
             for tell in done { tell(failure) }
             for job in jobs[next...] { job.fail(failure) }

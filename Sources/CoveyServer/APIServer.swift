@@ -2,7 +2,7 @@ internal import CoveyAPI
 package import CoveyModel
 package import CoveyStorage
 package import CoveyStore
-internal import CoveySystem
+package import CoveySystem
 package import CoveyTelemetry
 package import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
@@ -20,6 +20,7 @@ package final class APIServer: Sendable {
     private let health: HealthStatus
     private let limiter: CallLimiter
     private let audit: AuditLog?
+    private let diskGate: [any ServerInterceptor]
 
     /// Makes a server; it touches nothing until ``run(onReady:)``.
     ///
@@ -34,11 +35,13 @@ package final class APIServer: Sendable {
     ///   - cluster: This host's membership.
     ///   - peers: Where calls for other nodes are forwarded.
     ///   - audit: Where calls are recorded.
+    ///   - reserve: Space for calls on a full disk.
     package init(
         settings: ServerSettings, repositories: Repositories, gateway: any NodeGateway, ids: IdentifierSource,
         storeConditions: @escaping @Sendable () -> [Condition] = { [] },
         controls: DaemonControls = DaemonControls(), verifyJWT: JWTVerifier? = nil,
-        cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
+        cluster: (any ClusterHost)? = nil, peers: PeerPool? = nil, audit: AuditLog? = nil, reserve: DiskReserve? = nil,
+        logger: Logger
     ) throws {
         let context = ServiceContext(
             repositories: repositories, gateway: gateway, settings: settings, ids: ids,
@@ -48,6 +51,7 @@ package final class APIServer: Sendable {
         authenticator = Authenticator(
             context.access, nodes: repositories.nodes, now: repositories.now, verify: verifyJWT)
         self.audit = audit
+        diskGate = reserve.map { [DiskGate(reserve: $0, refusesCreation: peers == nil)] } ?? []
         self.logger = logger
         descriptors = try APIDescriptors()
         health = HealthStatus(services: descriptors.services)
@@ -219,7 +223,7 @@ package final class APIServer: Sendable {
                 ClusterService(context: context), ReflectionService(descriptors),
                 TenantService(repositories: context.repositories), AuthService(context: context),
                 TokenService(context: context), RoleService(context: context),
-            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain])
+            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain] + diskGate)
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {

@@ -1,8 +1,15 @@
-internal import CoveyValues
+package import CoveyValues
 internal import Glibc
 
 /// What work that can wait leaves free on a file system: machines that run write there, too.
 private let reserve = ByteCount.gibibytes(1)
+
+/// What a user other than root can still write to the file system of a path. Blocks.
+package func freeSpace(in path: String) throws(SystemError) -> ByteCount {
+    var facts = statvfs()
+    try check("statvfs", path) { statvfs(path, &facts) }
+    return ByteCount(Int64(clamping: UInt64(facts.f_bavail) * UInt64(facts.f_frsize)))
+}
 
 /// Returns what files take on disk. Blocks.
 ///
@@ -14,9 +21,7 @@ private let reserve = ByteCount.gibibytes(1)
 @discardableResult
 package func requireRoom(forCopyOf files: [String], in folder: String, _ what: String) throws -> Int64 {
     let bytes = try files.reduce(Int64(0)) { sum, file in try sum + FileFacts(file).allocated }
-    var facts = statvfs()
-    try check("statvfs", folder) { statvfs(folder, &facts) }
-    let free = Int64(clamping: UInt64(facts.f_bavail) * UInt64(facts.f_frsize))
+    let free = try freeSpace(in: folder).bytes
     guard free - bytes < reserve.bytes else { return bytes }
     throw CoveyError(
         .exhausted,

@@ -58,6 +58,8 @@ package enum VMMEvent: Hashable, Sendable {
     case resumed
     /// The CPUs are stopped.
     case paused
+    /// A write of the guest found the host's disk full. The VMM stops the CPUs, and repeats it when they are resumed.
+    case diskFull
     /// The guest powered itself off, or did as it was asked.
     case guestPoweredOff
     /// The guest reset itself: a reboot or a panic, which only the guest agent can tell apart.

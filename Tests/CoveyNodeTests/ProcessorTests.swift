@@ -4,7 +4,8 @@ import Testing
 
 @Suite("Processors and saved memory")
 struct ProcessorTests {
-    private static let saved = " Xeon Gold 6148 CPU @ 2.40GHz fpu sse2 avx2 hle rtm invpcid_single pti ibpb_exit_to_user"
+    private static let saved =
+        " Xeon Gold 6148 CPU @ 2.40GHz fpu sse2 avx2 hle rtm invpcid_single pti ibpb_exit_to_user"
 
     @Test(
         "a kernel update changes nothing, and only what the guest would miss is named",

@@ -84,6 +84,7 @@ final class Rig: Sendable {
         faults: FaultPoints = FaultPoints(), settings: NodeSettings = NodeSettings(), clock: NodeClock? = nil,
         drivers: [any VMMDriver]? = nil, memoryLeft: ByteCount? = nil, repositories: Repositories? = nil,
         peers: (any MachinePeers)? = nil, preflight: @escaping @Sendable (StartNeeds) throws -> Void = { _ in },
+        diskLeft: (@Sendable () -> ByteCount)? = nil,
         hooks: @escaping @Sendable (MachineContext) -> [any MachineHook] = { _ in [] }
     ) throws -> NodeAgent {
         let artifacts = SimulatedArtifacts(host, tools: "\(folder)/tools")
@@ -107,6 +108,7 @@ final class Rig: Sendable {
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") },
             memoryLeft: { memoryLeft }, preflight: preflight)
         adapters.peers = peers
+        if let diskLeft { adapters.diskLeft = { diskLeft() } }
         let made = NodeAgent(adapters, extraHooks: hooks)
         agent.withLock { $0 = (made, Task { try await made.run() }) }
         return made

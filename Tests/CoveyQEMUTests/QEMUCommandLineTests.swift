@@ -34,9 +34,11 @@ struct QEMUCommandLineTests {
         let line = Self.line(plan, tsc: nil)
         #expect(
             line.kernelArguments.joined(separator: " ")
-                == "quiet reboot=t panic=-1 console=ttyS0 pci=off covey.x=1 loglevel=4")
+                == "quiet reboot=t panic=-1 console=ttyS0 pci=off tsc=nowatchdog covey.x=1 loglevel=4")
         let arguments = line.arguments.joined(separator: " ")
-        #expect(arguments.contains("-accel kvm -cpu host"))
+        #expect(arguments.contains("-accel kvm -cpu host,-vmx,-svm "))
+        plan.nestedVirtualization = true
+        #expect(Self.line(plan).arguments.joined(separator: " ").contains("-accel kvm -cpu host "))
         #expect(!arguments.contains("tcg"))
     }
 

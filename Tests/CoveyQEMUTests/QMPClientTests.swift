@@ -173,6 +173,12 @@ struct QMPClientTests {
         #expect(try qmp.receive(Array(text.utf8)) == [.other, .other, .other])
     }
 
+    @Test("an I/O error counts as a full disk only if QEMU stops the guest for it", arguments: ["stop", "report"])
+    func diskError(action: String) {
+        let event = QMPEvent(name: "BLOCK_IO_ERROR", data: .object(["action": .string(action)]))
+        #expect(VMMEvent(event) == (action == "stop" ? .diskFull : nil))
+    }
+
     @Test(
         "events are understood by QEMU's reasons",
         arguments: [

@@ -15,12 +15,12 @@ import Testing
         var files: AuditFiles { AuditFiles(directory: path) }
 
         func open(anchor: AuditHead? = nil) throws -> AuditLog {
-            try AuditLog(
+            AuditLog(
                 directory: path, node: "a", anchor: anchor, limits: (2000, 4), now: { AuditTests.now },
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
         }
 
-        func head() throws -> AuditHead? { try files.lines(try #require(files.list().last)).last??.head }
+        func head() throws -> AuditHead? { files.lines(try #require(files.list().last)).last??.head }
 
         func edit(_ first: Int64?, _ change: (inout [String]) -> Void) throws {
             let path = files.path(try #require(first))
@@ -84,6 +84,7 @@ import Testing
         arguments: [
             ("edit", "was modified"), ("garbage", "cannot be read"), ("gap", "is missing"), ("truncation", "missing"),
             ("oldest file", "are missing"), ("everything", "are missing"), ("rewrite", "were replaced"),
+            ("directory", "cannot be read"), ("huge", "cannot be read"),
         ])
     func damage(kind: String, finding: String) async throws {
         let directory = Directory()
@@ -97,6 +98,11 @@ import Testing
         case "gap": try directory.edit(files.first) { $0.remove(at: 1) }
         case "truncation": try directory.edit(files.last) { $0.removeLast() }
         case "oldest file": try removeFile(directory.files.path(files[0]))
+        case "directory", "huge":
+            let path = directory.files.path(try #require(files.last))
+            try removeFile(path)
+            if kind == "huge" { try writeFileAtomically(path, []) } else { try makeFolder(path) }
+            #expect(kind != "huge" || truncate(path, 2 << 30) == 0)
         case "everything": try removeTree(directory.path)
         default:
             try removeTree(directory.path)
@@ -106,14 +112,15 @@ import Testing
         let restarted = try directory.open(anchor: anchor)
         await fill(restarted, 1)
         #expect(try await restarted.verify().problems.contains { $0.contains(finding) })
+        #expect(try directory.head()?.sequence ?? 0 > anchor?.sequence ?? 0)
     }
 
     @Test("a log that cannot be written stops nothing, and the loss shows")
     func unwritable() async throws {
         let directory = Directory()
         defer { try? removeTree(directory.path) }
-        let log = try directory.open()
         try writeFileAtomically(directory.path, [])
+        let log = try directory.open()
         await fill(log, 2)
         try removeFile(directory.path)
         await fill(log, 1)

@@ -45,7 +45,7 @@ struct TestServer: Sendable {
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), rateLimit: limit, catalogs: ["acme"])
         var logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
         logger.logLevel = .critical
-        let audit = try AuditLog(directory: "\(folder)/audit", node: "a", anchor: nil, now: { now }, logger: logger)
+        let audit = AuditLog(directory: "\(folder)/audit", node: "a", anchor: nil, now: { now }, logger: logger)
         server = try APIServer(
             settings: settings, repositories: repositories, gateway: gateway, ids: ids, audit: audit, logger: logger)
     }

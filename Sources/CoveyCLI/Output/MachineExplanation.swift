@@ -45,7 +45,7 @@ struct MachineExplanation: Encodable {
         let awaited = machine.awaited(images, kernels)
         reason = awaited.map { "the node is waiting for \($0) to be ready" } ?? machine.reason
         wanted = spec.wanted
-        readyWhen = status.phase == .running && !machine.isReady ? spec.readyWhen : nil
+        readyWhen = status.phase == .running && !machine.isReady && !status.isStalled ? spec.readyWhen : nil
         conditions = status.conditions.filter { $0.state != .yes || !MachineExplanation.wished.contains($0.type) }
         operation = operations.last { $0.spec.targetID == id && !$0.status.state.isFinal }
         restart = spec.restart
@@ -109,6 +109,7 @@ extension VirtualMachine {
                 ? "it is waiting for the scheduler" : "the node has not started processing it"
         case .scheduled, .preparing: "the node is preparing its resources"
         case .starting: "its VMM is starting"
+        case .running where status.isStalled: "its writes are waiting for space on the host's disk"
         case .running: isReady ? "it is ready" : "it is not ready yet"
         case .paused: spec.waitsInPool ? "it is idle in its pool" : "its vCPUs are paused"
         case .stopping: "it is shutting down"
@@ -139,6 +140,8 @@ extension VirtualMachine {
         switch phase {
         case .pending, .scheduled, .preparing, .starting, .stopping, .deleting:
             return operation.map { "follow the progress: covey operation watch \($0.metadata.id)" }
+        case .running where status.conditions.contains { $0.type == Condition.diskFull }:
+            return CoveyError.diskFullRemedy
         case .running: return isReady ? nil : "check the console log: covey logs --console \(name)"
         case .paused, .stopped: return finishedJobRemedy ?? phase.wayToRun(name)
         case .failed: return MachinePhase.stopped.wayToRun(name)

@@ -119,7 +119,7 @@ package struct MachineBoot {
         let root = try awaitDisk("covey-root")
         let readOnly = KernelArguments.own.isRootReadOnly
         try makeFolder("/newroot", mode: 0o755)
-        try mountFileSystem(root, "ext4", "/newroot", readOnly ? COVEY_MOUNT_READ_ONLY : 0)
+        try MachineDisks.mountExt4(root, at: "/newroot", readOnly: readOnly)
         if !readOnly {
             attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: root, mountedAt: "/newroot") }
         }

@@ -31,6 +31,11 @@ enum MachineDisks {
         try VolumeSeed(path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial).run()
     }
 
+    /// Mounts a disk. Blocks that the guest frees are discarded, so that the host gets the space back.
+    static func mountExt4(_ device: String, at path: String, readOnly: Bool) throws(SystemError) {
+        try mountFileSystem(device, "ext4", path, readOnly ? COVEY_MOUNT_READ_ONLY : 0, readOnly ? nil : "discard")
+    }
+
     private static func put(_ mount: GuestMount) throws(SystemError) {
         switch mount.content {
         case .raw:
@@ -52,7 +57,7 @@ enum MachineDisks {
             if mounted().contains(where: { $0.device == device && $0.path == mount.path }) { return }
             try makeFolder(mount.path, mode: 0o755)
             try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-                try mountFileSystem(device, "ext4", mount.path, mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0)
+                try mountExt4(device, at: mount.path, readOnly: mount.readOnly)
             }
             guard !mount.readOnly else { return }
             attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: mount.path) }

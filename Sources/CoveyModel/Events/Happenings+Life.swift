@@ -22,7 +22,7 @@ extension MachineStatus {
         if let kill = news(Condition.outOfMemory, since: old) {
             found.append(Happening(.conditionChanged, kill.message, detail: kill.type))
         }
-        for type in [Condition.failoverBlocked, Condition.replicated, Condition.gaveUp] {
+        for type in [Condition.diskFull, Condition.failoverBlocked, Condition.replicated, Condition.gaveUp] {
             guard let changed = news(type, since: old) else { continue }
             found.append(Happening(.conditionChanged, changed.message, detail: type))
         }

@@ -25,6 +25,10 @@ package struct MachineHost: Sendable {
     package var memories: any MemoryKeeper
     /// What the host has of memory for machines; nil where nobody knows.
     package var memoryLeft: @Sendable () throws -> ByteCount?
+    /// The free space for VMs' disks and for volumes, whichever is less; blocks. Nil is not watched.
+    package var diskLeft: (@Sendable () throws -> ByteCount)?
+    /// Space for deletions on a full disk.
+    package var reserve: DiskReserve?
     /// Images on this node.
     package var images: any ImageLibrary
     /// Kernels on this node.

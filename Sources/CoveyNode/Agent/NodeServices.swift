@@ -6,6 +6,7 @@ final class NodeServices: Sendable {
     let node: NodeContext
     let machines: NodeMachines
     let drivers: Drivers
+    let disk: DiskMonitor
     let channels: ExecChannels
     let hostKeys: HostKeys
     let networks: NetworkController
@@ -33,7 +34,8 @@ final class NodeServices: Sendable {
         node = NodeContext(host)
         machines = NodeMachines(repositories.machines, on: node.id)
         drivers = Drivers(all: host.drivers, node: node)
-        channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock)
+        disk = DiskMonitor(node, diskLeft: host.diskLeft, reserve: host.reserve)
+        channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock, disk: disk)
         taskOutputs = TaskOutputs(node: node, tasks: repositories.tasks, channels: channels)
         hostKeys = HostKeys(node: node, generate: host.makeHostKey)
         networks = NetworkController(

@@ -2,7 +2,6 @@ internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
 internal import FoundationEssentials
-internal import Glibc
 internal import Logging
 internal import Synchronization
 
@@ -43,11 +42,7 @@ struct NodeHealthReporter: Sendable {
 
     /// Returns the reason that is stored.
     private func report(unless stored: String?) async throws -> String? {
-        let (disk, memory) = try await node.pool.run {
-            var facts = statvfs()
-            try check("statvfs", node.layout.machines) { statvfs(node.layout.machines, &facts) }
-            return (ByteCount(Int64(facts.f_bavail) * Int64(facts.f_frsize)), try memoryLeft())
-        }
+        let (disk, memory) = try await node.pool.run { (try freeSpace(in: node.layout.machines), try memoryLeft()) }
         let trouble = node.health.withLock { $0.trouble(disk: disk, memory: memory, at: node.clock.uptime()) }
         guard trouble?.reason != stored else { return stored }
         try await nodes.updateStatus(node.id) { [now = node.clock.now()] status in

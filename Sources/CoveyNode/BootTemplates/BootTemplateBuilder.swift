@@ -20,11 +20,11 @@ struct BootTemplateBuilder: Sendable {
     let drivers: Drivers
     let supervisor: any ProcessSupervisor
 
-    /// Leaves nothing behind but, on success, the file.
-    func build(_ key: BootTemplateKey, at path: String) async throws -> BootTemplate {
+    /// Leaves nothing behind but, on success, the file. Errors: ``ErrorCode/deadline`` if the boot exceeds `limit`.
+    func build(_ key: BootTemplateKey, at path: String, within limit: Duration) async throws -> BootTemplate {
         let undo = UndoList()
         let result: Result<BootTemplate, any Error>
-        do { result = .success(try await build(key, path, undo)) } catch {
+        do { result = .success(try await build(key, path, limit, undo)) } catch {
             undo.add { try await node.pool.run { try removeFile(path) } }
             result = .failure(error)
         }
@@ -47,7 +47,9 @@ struct BootTemplateBuilder: Sendable {
         try await node.pool.run { try removeTree(node.layout.runFolder(BootTemplateKey.builder, 0)) }
     }
 
-    private func build(_ key: BootTemplateKey, _ path: String, _ undo: UndoList) async throws -> BootTemplate {
+    private func build(_ key: BootTemplateKey, _ path: String, _ limit: Duration, _ undo: UndoList) async throws
+        -> BootTemplate
+    {
         let (plan, driver) = (key.plan, try drivers.named(key.driver))
         undo.add { try await removeGuest() }
         try await node.pool.run {
@@ -60,7 +62,7 @@ struct BootTemplateBuilder: Sendable {
         undo.add { await vmm.detach() }
         guard let saving = vmm as? any SavingVMM else { throw CoveyError(.unsupported, "the VMM cannot save a guest") }
         try await vmm.resume()
-        try await awaitReady(plan.consoleLog)
+        try await awaitReady(plan.consoleLog, within: limit)
         let file = try await node.pool.run { SharedDescriptor(try openFile(path, [.readWrite, .create, .exclusive])) }
         try await saving.save(to: file, within: .seconds(120))
         let version = try await node.pool.run { try FileVersion(path) }
@@ -70,8 +72,8 @@ struct BootTemplateBuilder: Sendable {
         return BootTemplate(path: path, file: version, vmmVersion: vmm.handle.vmmVersion)
     }
 
-    private func awaitReady(_ log: String) async throws {
-        let end = node.clock.uptime() + .seconds(60)
+    private func awaitReady(_ log: String, within limit: Duration) async throws {
+        let end = node.clock.uptime() + limit
         while node.clock.uptime() < end {
             let text = try await node.pool.run { fileExists(log) ? try readText(log) : "" }
             // With the line's end, so that no part of it shows on the consoles of the VMs.

@@ -11,6 +11,11 @@ final class BootTemplates: Sendable {
         /// Nil if it could not be built.
         var template: BootTemplate?
         var lastUse: Duration
+        /// How many builds in a row have timed out.
+        var timeouts = 0
+
+        /// A timeout says more about the host's load than about the kernel, so the next try comes soon and gets longer.
+        var retryAt: Duration { lastUse + ((1...3).contains(timeouts) ? .seconds(15) : BootTemplates.retry) }
     }
 
     private struct State {
@@ -18,10 +23,12 @@ final class BootTemplates: Sendable {
         /// Those to build, the current one first.
         var wanted: [BootTemplateKey] = []
         var unused: [String] = []
+        /// The VMs that found no template, and are still booting.
+        var booting: Set<MachineID> = []
     }
 
-    /// How long a build waits, so that the start that missed has the CPUs to itself.
-    private static let delay = Duration.seconds(3)
+    /// How long a build waits, at least and at most, so that the starts that missed have the CPUs to themselves.
+    private static let (delay, longestDelay) = (Duration.seconds(3), Duration.seconds(120))
     /// How long an unused template is kept, and how long a failed build is not repeated.
     private static let (lifetime, retry) = (Duration.seconds(86400), Duration.seconds(600))
 
@@ -37,14 +44,19 @@ final class BootTemplates: Sendable {
 
     /// Launches a VMM, with its CPUs stopped, from a template if there is one that works, else to boot its kernel.
     func launch(_ plan: LaunchPlan, of tenant: String, on driver: any VMMDriver) async throws
-        -> (vmm: any RunningVMM, isFromTemplate: Bool)
+        -> (vmm: any RunningVMM, template: BootTemplate?)
     {
         guard node.settings.bootTemplates > 0, driver is any BootTemplateVMMDriver,
             let key = try? await node.pool.run({ [node] in
                 try BootTemplateKey(plan, of: tenant, driver: driver.name, on: node)
-            }), let template = find(key)
-        else { return (try await driver.launch(plan), false) }
-        do { return (try await restore(template, plan, driver), true) } catch let error as CoveyError {
+            })
+        else { return (try await driver.launch(plan), nil) }
+        guard let template = find(key) else {
+            let vmm = try await driver.launch(plan)
+            state.withLock { _ = $0.booting.insert(plan.machine) }
+            return (vmm, nil)
+        }
+        do { return (try await restore(template, plan, driver), template) } catch let error as CoveyError {
             // After these a VMM may be left, which only the caller can recover from.
             if [.outcomeUnknown, .unavailable, .deadline, .cancelled].contains(error.code) { throw error }
             let vmm = try await driver.launch(plan)
@@ -52,8 +64,21 @@ final class BootTemplates: Sendable {
             node.logger.warning("boot template discarded", metadata: ["error": "\(error)"])
             state.withLock { if $0.entries[key]?.template == template { Self.remove(key, &$0) } }
             _ = find(key)
-            return (vmm, false)
+            return (vmm, nil)
         }
+    }
+
+    /// Notes that a VM has booted or ended, so that no build waits for it.
+    func noteBooted(_ machine: MachineID) { state.withLock { _ = $0.booting.remove(machine) } }
+
+    /// Stops using a template whose guest does not respond. It is built again after the usual pause.
+    func discard(_ template: BootTemplate) {
+        state.withLock { state in
+            guard let key = state.entries.first(where: { $0.value.template == template })?.key else { return }
+            Self.remove(key, &state)
+            state.entries[key] = Entry(template: nil, lastUse: node.clock.uptime())
+        }
+        changed.notify()
     }
 
     /// Builds and evicts templates until it is cancelled, and then removes them.
@@ -91,7 +116,7 @@ final class BootTemplates: Sendable {
     /// A miss asks for a build.
     private func find(_ key: BootTemplateKey) -> BootTemplate? {
         state.withLock { state in
-            if let entry = state.entries[key] {
+            if let entry = state.entries[key], entry.template != nil || node.clock.uptime() < entry.retryAt {
                 if entry.template != nil { state.entries[key]?.lastUse = node.clock.uptime() }
                 return entry.template
             }
@@ -132,17 +157,23 @@ final class BootTemplates: Sendable {
 
     private func build(_ key: BootTemplateKey, at path: String) async {
         var template: BootTemplate?
+        let earlier = state.withLock { $0.entries[key]?.timeouts ?? 0 }
+        var timeouts = 0
         do {
-            try await node.clock.sleep(Self.delay)
-            template = try await builder.build(key, at: path)
+            let end = node.clock.uptime() + Self.longestDelay
+            repeat {
+                try await node.clock.sleep(Self.delay)
+            } while node.clock.uptime() < end && state.withLock({ !$0.booting.isEmpty })
+            template = try await builder.build(key, at: path, within: .seconds(60 << min(earlier, 3)))
         } catch {
             guard !Task.isCancelled else { return }
+            if (error as? CoveyError)?.code == .deadline { timeouts = earlier + 1 }
             node.logger.warning(
                 "cannot build a boot template", metadata: ["tenant": "\(key.tenant)", "error": "\(error)"])
         }
         state.withLock { state in
             state.wanted.removeFirst()
-            state.entries[key] = Entry(template: template, lastUse: node.clock.uptime())
+            state.entries[key] = Entry(template: template, lastUse: node.clock.uptime(), timeouts: timeouts)
         }
         if template != nil { node.logger.info("boot template built", metadata: ["tenant": "\(key.tenant)"]) }
     }

@@ -17,8 +17,10 @@ struct Deletion {
     let layers: DiskLayers
     let visits: MachineVisits
     let outputs: TaskOutputs
+    let disk: DiskMonitor
 
     func delete(_ machine: VirtualMachine) async throws {
+        try await disk.makeRoom(for: .deletion)
         try await vm.move(to: .deleting)
         try vm.faults.reach("delete.recorded")
         try await copyGuests.abort(vm.id)

@@ -9,6 +9,7 @@ extension MachineWorker {
         let saved = SavedMemory(vm: vm, drivers: drivers, templates: templates, snapshots: files)
         let operations = OperationsHook(vm, snapshots: files)
         let schedule = SnapshotScheduleHook(vm)
+        let templateStart = TemplateStart(vm, templates: services.bootTemplates)
         let expiry = ExpiryHook(vm)
         let pause = PauseHook(vm, operations: operations)
         let boot = HostBootHook(vm: vm)
@@ -48,6 +49,7 @@ extension MachineWorker {
             capture,
             suspend,
             pause,
+            DiskFullHook(vm, disk: services.disk),
             WarmUpHook(vm: vm),
             boot,
             expiry,
@@ -55,6 +57,7 @@ extension MachineWorker {
             IdleHook(vm, networks: networks, visits: services.visits),
             schedule,
             EscalationHook(vm: vm, peers: host.peers),
+            templateStart,
         ]
         let departure = Departure(
             vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
@@ -68,7 +71,7 @@ extension MachineWorker {
             setup: GuestSetup(vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts))
         let starter = RunStarter(
             vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,
-            operations: operations, bootTemplates: services.bootTemplates,
+            operations: operations, templateStart: templateStart,
             preparation: StartPreparation(
                 vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
                 copyGuests: services.copyGuests.launcher, drivers: drivers, disks: host.disks, layers: layers,
@@ -76,7 +79,7 @@ extension MachineWorker {
         let deletion = Deletion(
             vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
             channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
-            visits: services.visits, outputs: services.taskOutputs)
+            visits: services.visits, outputs: services.taskOutputs, disk: services.disk)
         self.init(
             vm: vm, hooks: hooks, runner: runner,
             recovery: Recovery(

@@ -31,12 +31,14 @@ package final class ExecChannel: Sendable {
     private let journal: Journal
     private let pool: BlockingPool
     private let clock: NodeClock
+    private let disk: DiskMonitor
     private let state = Mutex(State())
     private let progress = Signal()
     private let consumption = Signal()
 
-    init(id: String, journal: Journal, pool: BlockingPool, clock: NodeClock) {
+    init(id: String, journal: Journal, pool: BlockingPool, clock: NodeClock, disk: DiskMonitor) {
         self.id = id
+        self.disk = disk
         self.journal = journal
         self.pool = pool
         self.clock = clock
@@ -244,6 +246,8 @@ package final class ExecChannel: Sendable {
                 break
             } catch let error as CoveyError where error.code == .exhausted {
                 // On a full disk the program waits until there is room again: nothing of it is lost.
+                // Its exit must not wait, since stopping and deleting the VM record one.
+                if case .exit = content, try await disk.makeRoom(for: .record) { continue }
                 try await clock.sleep(.seconds(1))
             }
         }

@@ -13,10 +13,12 @@ package final class ExecChannels: Sendable {
     private let layout: NodeLayout
     private let pool: BlockingPool
     private let clock: NodeClock
+    private let disk: DiskMonitor
     private let open = Mutex<[Key: ExecChannel]>([:])
     private let held = Mutex<[Key: Int]>([:])
 
-    init(layout: NodeLayout, pool: BlockingPool, clock: NodeClock) {
+    init(layout: NodeLayout, pool: BlockingPool, clock: NodeClock, disk: DiskMonitor) {
+        self.disk = disk
         self.layout = layout
         self.pool = pool
         self.clock = clock
@@ -28,7 +30,7 @@ package final class ExecChannels: Sendable {
             let key = Key(machine: machine, exec: exec)
             if let channel = open[key] { return channel }
             let journal = Journal(folder: layout.journal(machine, exec: exec))
-            let channel = ExecChannel(id: exec, journal: journal, pool: pool, clock: clock)
+            let channel = ExecChannel(id: exec, journal: journal, pool: pool, clock: clock, disk: disk)
             open[key] = channel
             return channel
         }
@@ -91,7 +93,7 @@ package final class ExecChannels: Sendable {
     func move(_ machine: MachineID, _ exec: String, to path: String) async throws {
         let journal = Journal(folder: layout.journal(machine, exec: exec))
         let channel = open.withLock { $0.removeValue(forKey: Key(machine: machine, exec: exec)) }
-        try await (channel ?? ExecChannel(id: exec, journal: journal, pool: pool, clock: clock))
+        try await (channel ?? ExecChannel(id: exec, journal: journal, pool: pool, clock: clock, disk: disk))
             .move(to: path, isRemovedAtEnd: false)
     }
 

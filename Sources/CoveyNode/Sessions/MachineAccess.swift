@@ -31,12 +31,13 @@ struct MachineAccess: Sendable {
         }
     }
 
-    /// Errors: ``ErrorCode/conflict`` if the VM is paused.
+    /// Errors: ``ErrorCode/conflict`` if the VM is paused, ``ErrorCode/exhausted`` if that is for a full disk.
     func checkAwake() async throws {
         guard let run = vm.run?.state, run.isPaused, run.stop == nil else { return }
         let machine = try await vm.store.load()
-        guard machine.spec.wanted == .paused else { return }
         let name = machine.metadata.name
+        if machine.status.isStalled { throw CoveyError.diskFull("vm \(name) is paused") }
+        guard machine.spec.wanted == .paused else { return }
         throw CoveyError(
             .conflict, "vm \(name) is paused", remedy: MachinePhase.paused.wayToRun(name),
             resource: ResourceReference("vm", name), retryable: false)

@@ -67,13 +67,16 @@ struct AuditFiles: Sendable {
         }.sorted()
     }
 
-    /// A file's complete lines; nil for one that cannot be read. A file that rotation has just removed has none.
-    func lines(_ first: Int64) throws -> [AuditLine?] {
-        let bytes: [UInt8]
-        do { bytes = try readFile(path(first), limit: 1 << 30) } catch {
-            if fileExists(path(first)) { throw error }
-            return []
-        }
+    /// A file's content; nil if it is not a regular file of a plausible size, or cannot be read.
+    func content(_ first: Int64) -> [UInt8]? {
+        guard let facts = try? FileFacts(path(first)), facts.kind == .file, facts.size < 1 << 28 else { return nil }
+        return try? readFile(path(first), limit: 1 << 28)
+    }
+
+    /// A file's complete lines; nil for one that cannot be read, which stands for all if the file cannot be. A file that
+    /// rotation has just removed has none.
+    func lines(_ first: Int64) -> [AuditLine?] {
+        guard let bytes = content(first) else { return fileExists(path(first)) ? [nil] : [] }
         return bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false).dropLast().map(
             AuditLine.init)
     }
@@ -83,7 +86,7 @@ struct AuditFiles: Sendable {
         var (found, ended) = ([AuditEntry](), Set<Int64>())
         for first in try list().reversed() where found.count < filter.limit {
             try cancellation.check()
-            for entry in try lines(first).reversed().compactMap(\.?.content.entry) {
+            for entry in lines(first).reversed().compactMap(\.?.content.entry) {
                 if let start = entry.start { ended.insert(start) }
                 if ended.remove(entry.sequence) == nil, filter.takes(entry) { found.append(entry) }
             }
@@ -97,7 +100,7 @@ struct AuditFiles: Sendable {
         var (first, last, keptFrom): (Int64?, AuditHead?, Int64) = (nil, nil, 1)
         for file in try list() {
             try cancellation.check()
-            for (index, line) in try lines(file).enumerated() {
+            for (index, line) in lines(file).enumerated() {
                 guard let line else {
                     problems.append("line \(index + 1) of \(path(file)) cannot be read")
                     continue

@@ -32,24 +32,24 @@ package final class AuditLog: Sendable {
     private let logger: Logger
     private let state = Mutex(State())
 
-    /// Opens a log. Blocks.
+    /// Opens a log, however damaged it is: ``verify()`` reports that. Blocks.
     ///
     /// - Parameter anchor: The head that the store has. If the files do not match it, the chain continues from it, so the
     ///   damage stays visible.
     package init(
         directory: String, node: String, anchor: AuditHead?, limits: (fileSize: Int, files: Int) = (8 << 20, 16),
         now: @escaping @Sendable () -> Timestamp, logger: Logger
-    ) throws {
+    ) {
         (files, self.node, self.limits, self.now, self.logger) = (
             AuditFiles(directory: directory), node, limits, now, logger
         )
-        let all = try files.list()
+        let all = (try? files.list()) ?? []
         var head = AuditHead()
         for first in all.reversed() where head.sequence == 0 {
-            head = try files.lines(first).compactMap(\.self).last?.head ?? head
+            head = files.lines(first).compactMap(\.self).last?.head ?? head
         }
         if let anchor, anchor != head, anchor.sequence >= all.first ?? 0 {
-            let around = try all.last { $0 <= anchor.sequence }.map { try files.lines($0) } ?? []
+            let around = all.last { $0 <= anchor.sequence }.map { files.lines($0) } ?? []
             if !around.contains(where: { $0?.head == anchor }) {
                 head = AuditHead(sequence: max(head.sequence, anchor.sequence), hash: anchor.hash)
             }
@@ -125,12 +125,16 @@ package final class AuditLog: Sendable {
         if let full = state.file { try check("fsync", "the audit log") { fsync(full.raw) } }
         try makeFolder(files.directory)
         var all = try files.list()
-        if try all.last.map({ try FileFacts(files.path($0)).size >= limits.fileSize }) ?? true {
+        var content = all.last.flatMap(files.content)
+        if content?.count ?? .max >= limits.fileSize {
+            // A damaged file may have the next entry's name. The skipped numbers show as a gap.
+            state.head.sequence = max(state.head.sequence, min(all.last ?? 0, 1 << 59))
             all.append(state.head.sequence + 1)
+            content = nil
         }
         let path = files.path(all.last ?? 1)
         let file = try CoveySystem.openFile(path, [.writeOnly, .create, .append, .noFollow])
-        let size = try readFile(path, limit: 1 << 30).lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
+        let size = content?.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         try check("ftruncate", path) { ftruncate(file.raw, size) }
         try syncFolder(files.directory)
         let shared = OpenFile(file)
@@ -141,6 +145,6 @@ package final class AuditLog: Sendable {
         rotation.resource = "\(all[all.count - limits.files])"
         try write(rotation, &state)
         try check("fsync", path) { fsync(shared.raw) }
-        for first in all.dropLast(limits.files) { try removeFile(files.path(first)) }
+        for first in all.dropLast(limits.files) { try removeTree(files.path(first)) }
     }
 }

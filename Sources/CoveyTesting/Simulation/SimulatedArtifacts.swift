@@ -71,8 +71,8 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
     package func kernel(_ id: KernelID) async throws -> StoredKernel {
         StoredKernel(
             release: "6.1.0-simulated", digest: "sha256:1", payload: "none", modules: 0,
-            drivers: [KernelDriver(name: "virtio_pci", presence: .module)], elf: "/simulated/vmlinux",
-            initramfs: "/simulated/initramfs", tools: tools, allocated: .mebibytes(1))
+            drivers: [KernelDriver(name: "virtio_pci", presence: .module)], elf: tools,
+            initramfs: tools, tools: tools, allocated: .mebibytes(1))
     }
 
     package func remove(_ id: KernelID) async throws {}

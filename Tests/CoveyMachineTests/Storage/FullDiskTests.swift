@@ -5,37 +5,111 @@ import Testing
 
 @Suite("A full disk", .tags(.machine))
 struct FullDiskTests {
-    @Test("new machines are refused clearly, running ones go on, and all is well when there is space again")
+    /// Each deleting verb with its arguments, in an order in which they succeed.
+    private static let deletions: KeyValuePairs<String, [String]> = [
+        "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["saved"], "task rm": ["done"],
+        "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"], "image rm": ["copy"],
+        "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
+        "kernel rm": [],
+    ]
+    /// Deleting verbs that free nothing on a single host's disk.
+    private static let elsewhere = ["cluster token rm", "node rm", "context rm"]
+
+    @Test("every deleting verb is tried on a full disk")
+    func table() throws {
+        let headings = try readText("\(Programs.checkout)/docs/reference/cli.md").split(separator: "\n")
+        let verbs = headings.compactMap { $0.wholeMatch(of: /#+ covey ((?:.+ )?(?:rm|prune))/).map { String($0.1) } }
+        #expect(Set(verbs) == Set(Self.deletions.map(\.key) + Self.elsewhere))
+    }
+
+    @Test("VMs name it and lose nothing, the daemon starts on it, deletions work, and freed space returns")
     func fullDisk() async throws {
         try await TestHost.with(start: false, templates: false) { host in
-            let mounted = try await runProgram("mount", ["-t", "tmpfs", "-o", "size=420m", "covey-test", host.root])
+            let mounted = try await runProgram("mount", ["-t", "tmpfs", "-o", "size=900m", "covey-test", host.root])
             guard mounted.code == 0 else { throw CoveyError(.failure, "no tmpfs: \(mounted)") }
             try await host.start()
             try await host.importKernel()
-            try await host.succeed("vm", "create", "--name", "before", "busybox")
-            let before = try await host.inspect("before")
-            let boot = try await host.bootID("before")
-            let filler = "\(host.root)/filler"
-            _ = try await runProgram("dd", ["if=/dev/zero", "of=\(filler)", "bs=64k"])
-            _ = try await runProgram("dd", ["if=/dev/zero", "of=\(filler).rest", "bs=1"], limit: .seconds(20))
+            try await populate(host)
+            try await stall(host)
+            try await returnSpace(host)
 
-            let refused = try await host.run("vm", "create", "--name", "full", "busybox")
-            #expect(refused.code == 7 && refused.isClearError, "\(refused)")
-            let run = try await host.run("run", "--rm", "--name", "full", "busybox", "--", "true")
-            #expect(run.code == 125 && run.isClearError, "\(run)")
-            // The output of an exec is recorded, so there is none at the moment; the machine goes on all the same.
-            let exec = try await host.run("exec", "before", "--", "true")
-            #expect(exec.code == 0 || (exec.code == 125 && exec.isClearError), "\(exec)")
-            #expect(try host.machineProcesses(before.id) == [before.status.pid])
-
-            try removeFile(filler)
-            try removeFile("\(filler).rest")
-            let after = try await host.run("run", "--rm", "busybox", "--", "echo", "space")
-            #expect(after.text == "space\n", "\(after)")
-            #expect(try await host.bootID("before") == boot)
-            #expect(try await host.isGone("full"))
-            try await host.succeed("vm", "rm", "-f", "before")
+            try await fill(host)
+            try await host.killDaemon()
+            try await fill(host)
+            try await host.start()
+            let kernels = try await host.run("kernel", "ls", "-q").lines
+            for (verb, arguments) in Self.deletions {
+                try await fill(host)
+                let words = verb.split(separator: " ").map(String.init) + (verb == "kernel rm" ? kernels : arguments)
+                let outcome = try await host.run(words)
+                #expect(outcome.code == 0, "\(verb): \(outcome)")
+            }
             #expect(try host.leftOfMachines().isEmpty)
+            try removeTree(filler(host))
+            try await eventually("the reserve is back") {
+                try FileFacts("\(host.root)/state/reserve").allocated == 32 << 20
+            }
         }
+    }
+
+    private func populate(_ host: TestHost) async throws {
+        let commands = [
+            "network create lan", "volume create data --size 128M", "tenant create team",
+            "role create few --allow vm:read", "token create key --role viewer",
+            "vm create --name writer --volume data:/data busybox", "vm create --name chatty busybox",
+            "snapshot create chatty saved", "pool create warm --from saved --size 1",
+            "task run --name done --snapshot saved -- true", "vm create --name stopped --no-start busybox",
+            "image promote stopped copy",
+        ]
+        for command in commands {
+            let outcome = try await host.run(command.split(separator: " ").map(String.init), limit: .seconds(180))
+            try #require(outcome.code == 0, "\(command): \(outcome)")
+        }
+        // Its output takes whatever space becomes free.
+        try await host.succeed("exec", "-d", "chatty", "--", "sh", "-c", "while :; do seq 2000; sleep 1; done")
+    }
+
+    private func stall(_ host: TestHost) async throws {
+        let boot = try await host.bootID("writer")
+        let script = "until [ -e /tmp/go ]; do sleep 1; done; yes | head -c 40000000 >/data/big; sync; touch /tmp/done"
+        try await host.succeed("exec", "-d", "writer", "--", "sh", "-c", script)
+        try await fill(host)
+        try await host.succeed("exec", "writer", "--", "touch", "/tmp/go")
+        try await eventually("the writer is stalled", within: .seconds(120)) {
+            try await host.succeed("vm", "explain", "writer").text.contains("DiskFull is true: WritesWaiting")
+        }
+        #expect(try await !host.inspect("writer").isReady)
+        #expect(try await host.succeed("events").text.contains("the host's disk is full"))
+        for (command, code) in [("vm create busybox", 7), ("run --rm busybox true", 125), ("exec writer true", 125)] {
+            let refused = try await host.run(command.split(separator: " ").map(String.init))
+            #expect(
+                refused.code == code && refused.isClearError && refused.error.contains("disk is full"), "\(refused)")
+        }
+
+        try removeTree(filler(host))
+        try await host.ready("writer")
+        try await eventually("it has written all", within: .seconds(120)) {
+            try await host.guest("writer", "test -e /tmp/done").code == 0
+        }
+        #expect(
+            try await host.guest("writer", "wc -c </data/big; dmesg | grep -c 'I/O error'").lines == ["40000000", "0"])
+        #expect(try await host.bootID("writer") == boot)
+    }
+
+    private func returnSpace(_ host: TestHost) async throws {
+        try await host.succeed(
+            "exec", "writer", "--", "dd", "if=/dev/zero", "of=/big", "bs=1M", "count=30", "conv=fsync")
+        let before = try freeSpace(in: host.root).bytes
+        try await host.succeed("exec", "writer", "--", "sh", "-c", "rm /big /data/big; sync")
+        try await eventually("the root disk and the volume have shrunk") {
+            try freeSpace(in: host.root).bytes > before + (55 << 20)
+        }
+    }
+
+    private func filler(_ host: TestHost) -> String { "\(host.root)/filler" }
+
+    /// Takes the last free block.
+    private func fill(_ host: TestHost) async throws {
+        try await runScript(#"cat /dev/zero >>"$1" 2>/dev/null || true"#, filler(host))
     }
 }

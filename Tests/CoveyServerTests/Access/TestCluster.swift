@@ -118,7 +118,7 @@ struct TestCluster: Sendable {
                 }
                 return VerifiedClaims(user: parts[1], groups: [parts[2]], expiresAt: end)
             }, cluster: member, peers: host.peers,
-            audit: try AuditLog(
+            audit: AuditLog(
                 directory: "\(folder)/\(name)", node: name, anchor: nil, now: repositories.now, logger: logger),
             logger: logger)
         let (ports, bound) = AsyncStream<UInt16>.makeStream()

@@ -19,13 +19,13 @@ final class RunStarter {
     private let shares: ShareServers
     private let channels: ExecChannels
     private let operations: OperationsHook
-    private let bootTemplates: BootTemplates
+    private let templateStart: TemplateStart
     private let preparation: StartPreparation
     private var retries = 0
 
     init(
         _ vm: MachineContext, hooks: Hooks, runner: RunSupervisor, saved: SavedMemory, fork: ForkJob,
-        shares: ShareServers, channels: ExecChannels, operations: OperationsHook, bootTemplates: BootTemplates,
+        shares: ShareServers, channels: ExecChannels, operations: OperationsHook, templateStart: TemplateStart,
         preparation: StartPreparation
     ) {
         self.vm = vm
@@ -36,7 +36,7 @@ final class RunStarter {
         self.shares = shares
         self.channels = channels
         self.operations = operations
-        self.bootTemplates = bootTemplates
+        self.templateStart = templateStart
         self.preparation = preparation
     }
 
@@ -148,10 +148,7 @@ final class RunStarter {
     private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> any RunningVMM {
         let (vmm, isFromTemplate): (any RunningVMM, Bool)
         do {
-            (vmm, isFromTemplate) =
-                launch.restored == nil && !launch.machine.spec.startsCold
-                ? try await bootTemplates.launch(launch.plan, of: launch.machine.metadata.tenant, on: driver)
-                : (try await driver.launch(launch.plan), false)
+            (vmm, isFromTemplate) = try await templateStart.launch(launch, on: driver)
         } catch let error as CoveyError {
             throw try await shares.explain(error, launch.plan.shares)
         }

@@ -217,6 +217,7 @@ struct RunStateMachine: Sendable {
         case .paused, .resumed:
             note(.paused(event == .paused), at: now)
             return [.pauseLink(isPaused)]
+        case .diskFull: break
         case .guestPoweredOff: observedEnd = .poweredOff
         case .guestReset: observedEnd = .crashed
         case .guestChannel(let isOpen):

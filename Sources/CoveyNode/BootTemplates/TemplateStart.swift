@@ -1,0 +1,55 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// One VM's use of boot templates. If a template's guest does not respond, the VM boots cold instead.
+final class TemplateStart: ReconcileHook, PoststopHook {
+    /// How long the guest of a template may run without responding.
+    static let limit = Duration.seconds(45)
+
+    private let vm: MachineContext
+    private let templates: BootTemplates
+    /// The template of the current run, until its guest has responded.
+    private var unproven: BootTemplate?
+
+    init(_ vm: MachineContext, templates: BootTemplates) {
+        self.vm = vm
+        self.templates = templates
+    }
+
+    /// Launches a VMM with its CPUs stopped.
+    func launch(_ launch: Launch, on driver: any VMMDriver) async throws -> (vmm: any RunningVMM, isFromTemplate: Bool)
+    {
+        unproven = nil
+        guard launch.restored == nil, !launch.machine.spec.startsCold else {
+            return (try await driver.launch(launch.plan), false)
+        }
+        let (vmm, template) = try await templates.launch(launch.plan, of: launch.machine.metadata.tenant, on: driver)
+        unproven = template
+        return (vmm, template != nil)
+    }
+
+    func poststop(_ handle: MachineHandle) { templates.noteBooted(vm.id) }
+
+    func reconcile(_ machine: VirtualMachine) async throws {
+        guard let run = vm.run else { return }
+        let state = run.state
+        if state.isServing || state.isPaused || run.age >= vm.settings.readyLimit { templates.noteBooted(vm.id) }
+        if state.agentConnectedAt != nil || run.link.session != nil { unproven = nil }
+        guard let template = unproven, !state.isPaused, !state.isGoingDown else { return }
+        let due = state.begunAt + state.pausedFor + Self.limit
+        guard vm.clock.uptime() >= due else { return vm.alarms.wake(by: due) }
+        vm.logger.warning("the guest of a boot template does not respond; booting cold")
+        templates.discard(template)
+        // Nothing of the workload has run, so this is a start that was interrupted: recovery undoes and repeats it.
+        try await vm.move(to: .preparing)
+        await vm.slot.release()
+        await run.vmm.detach()
+        unproven = nil
+        try await vm.pool.run { [vm] in try removeFile(vm.layout.handle(vm.id)) }
+        vm.slot.update { $0.needsRecovery = true }
+        vm.post(Reconcile())
+    }
+}
