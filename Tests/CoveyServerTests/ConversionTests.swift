@@ -78,6 +78,7 @@ import Testing
         spec.expiresAt = Timestamp(milliseconds: 12_345)
         spec.idleStopMilliseconds = 77
         spec.startAtBoot = true
+        spec.nested = true
         spec.onHostShutdown = .stayDown
         spec.hold = HostHold(boot: "b", grace: .milliseconds(55))
         spec.description = "the shop"
@@ -315,6 +316,7 @@ import Testing
         request.ttl = .seconds(3)
         request.idleStop = .seconds(4)
         request.startAtBoot = true
+        request.nested = true
         request.onHostShutdown = .stop
         #expect(
             try MachineRequest(Covey_V1_CreateVirtualMachineRequest(request, tenant: "t", requestID: "r")) == request)

@@ -54,6 +54,7 @@ extension Covey_V1_MachineSpec {
         if let instant = model.expiresAt { expiresAt = Google_Protobuf_Timestamp(instant) }
         if let idle = model.idleStopMilliseconds { idleStopMilliseconds = idle }
         startAtBoot = model.startAtBoot
+        nested = model.nested
         suspends = model.suspends
         startsCold = model.startsCold
         onHostShutdown = model.onHostShutdown.wire
@@ -109,6 +110,7 @@ extension MachineSpec {
         if message.hasExpiresAt { expiresAt = try Timestamp(message.expiresAt) }
         if message.hasIdleStopMilliseconds { idleStopMilliseconds = message.idleStopMilliseconds }
         startAtBoot = message.startAtBoot
+        nested = message.nested
         suspends = message.suspends
         startsCold = message.startsCold
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "spec.on_host_shutdown")
@@ -164,6 +166,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         if let ttl = model.ttl { self.ttl = Google_Protobuf_Duration(milliseconds: ttl.wholeMilliseconds) }
         if let idle = model.idleStop { idleStop = Google_Protobuf_Duration(milliseconds: idle.wholeMilliseconds) }
         startAtBoot = model.startAtBoot
+        nested = model.nested
         onHostShutdown = model.onHostShutdown.wire
     }
 }
@@ -218,6 +221,7 @@ extension MachineRequest {
         if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
         if message.hasIdleStop { idleStop = .milliseconds(try message.idleStop.milliseconds("idle_stop")) }
         startAtBoot = message.startAtBoot
+        nested = message.nested
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
     }
 }

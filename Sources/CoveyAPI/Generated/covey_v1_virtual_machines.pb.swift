@@ -1241,6 +1241,12 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `task`. Subsequent reads from it will return its default value.
   package mutating func clearTask() {_uniqueStorage()._task = nil}
 
+  /// Whether a guest under KVM can run VMs of its own.
+  package var nested: Bool {
+    get {_storage._nested}
+    set {_uniqueStorage()._nested = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2369,6 +2375,12 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   package var cold: Bool {
     get {_storage._cold}
     set {_uniqueStorage()._cold = newValue}
+  }
+
+  /// Lets a guest under KVM run VMs of its own. Needs `host-nested:use`.
+  package var nested: Bool {
+    get {_storage._nested}
+    set {_uniqueStorage()._nested = newValue}
   }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -4449,7 +4461,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4503,6 +4515,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _runtime: Covey_V1_RuntimeOptions? = nil
     var _placement: Covey_V1_Placement? = nil
     var _task: Covey_V1_TaskAssignment? = nil
+    var _nested: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4564,6 +4577,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _runtime = source._runtime
       _placement = source._placement
       _task = source._task
+      _nested = source._nested
     }
   }
 
@@ -4633,6 +4647,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 401: try { try decoder.decodeSingularMessageField(value: &_storage._task) }()
         case 410: try { try decoder.decodeSingularBoolField(value: &_storage._powersOff) }()
         case 411: try { try decoder.decodeSingularStringField(value: &_storage._commandExec) }()
+        case 510: try { try decoder.decodeSingularBoolField(value: &_storage._nested) }()
         default: break
         }
       }
@@ -4798,6 +4813,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._commandExec {
         try visitor.visitSingularStringField(value: v, fieldNumber: 411)
       } }()
+      if _storage._nested != false {
+        try visitor.visitSingularBoolField(value: _storage._nested, fieldNumber: 510)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -4858,6 +4876,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._runtime != rhs_storage._runtime {return false}
         if _storage._placement != rhs_storage._placement {return false}
         if _storage._task != rhs_storage._task {return false}
+        if _storage._nested != rhs_storage._nested {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5943,7 +5962,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -5988,6 +6007,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _placement: Covey_V1_Placement? = nil
     var _imageHealth: Covey_V1_HealthChange? = nil
     var _cold: Bool = false
+    var _nested: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6040,6 +6060,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _placement = source._placement
       _imageHealth = source._imageHealth
       _cold = source._cold
+      _nested = source._nested
     }
   }
 
@@ -6100,6 +6121,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 321: try { try decoder.decodeSingularMessageField(value: &_storage._imageHealth) }()
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
         case 500: try { try decoder.decodeSingularBoolField(value: &_storage._cold) }()
+        case 510: try { try decoder.decodeSingularBoolField(value: &_storage._nested) }()
         default: break
         }
       }
@@ -6238,6 +6260,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._cold != false {
         try visitor.visitSingularBoolField(value: _storage._cold, fieldNumber: 500)
       }
+      if _storage._nested != false {
+        try visitor.visitSingularBoolField(value: _storage._nested, fieldNumber: 510)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6289,6 +6314,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._placement != rhs_storage._placement {return false}
         if _storage._imageHealth != rhs_storage._imageHealth {return false}
         if _storage._cold != rhs_storage._cold {return false}
+        if _storage._nested != rhs_storage._nested {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -18,6 +18,8 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
         case hostMemory = "host-memory"
         /// VMs and tasks that have a directory of the host.
         case hostShare = "host-share"
+        /// Nested virtualization, which exposes much more of the host's KVM.
+        case hostNested = "host-nested"
 
         /// What a tenant runs.
         package static let workloads: [Kind] = [

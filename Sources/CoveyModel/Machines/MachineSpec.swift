@@ -36,6 +36,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var driver: DriverName?
     /// The accelerator.
     package var accel: Accelerator
+    /// Whether a guest under KVM can run VMs of its own.
+    @FalseWhenAbsent package var nested: Bool = false
     /// The restart policy.
     package var restart: RestartPolicy
     /// The main process; the VM stops when it exits. Nil runs the image's init, or else its entrypoint.
@@ -185,6 +187,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var driver: DriverName?
     /// The accelerator.
     package var accel: Accelerator?
+    /// Whether a guest under KVM can run VMs of its own.
+    package var nested = false
     /// The restart policy.
     package var restart: RestartPolicy?
     /// The main process; the VM stops when it exits. Nil runs the image's init, or else its entrypoint.
@@ -271,6 +275,7 @@ extension MachineSpec {
         sshKeys = request.sshKeys
         protected = request.protected
         startsCold = request.cold
+        nested = request.nested
         health = request.health
         startAtBoot = request.startAtBoot
         onHostShutdown = request.onHostShutdown

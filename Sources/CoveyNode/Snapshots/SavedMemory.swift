@@ -33,6 +33,7 @@ struct SavedMemory: Sendable {
             runGeneration: plan.runGeneration, spec: machine.spec, tools: plan.disks[1].path, driver: handle.driver,
             vmmVersion: handle.vmmVersion, accelerator: plan.accelerator, processor: processor)
         record.template = template
+        if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }
         try await vm.pool.run { [record, boots = plan.state == nil] in
             try record.write(to: vm.layout.runRecord(vm.id))
             if boots { try removeFile(vm.layout.tools(vm.id)) }
@@ -152,6 +153,7 @@ extension VirtualMachine {
         machine.status.shape = record.shape ?? status.shape
         machine.spec.accel = record.accelerator
         machine.spec.driver = record.driver
+        if record.accelerator == .kvm { machine.spec.nested = record.hidesNesting != true }
         return machine
     }
 }

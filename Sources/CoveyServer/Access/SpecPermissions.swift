@@ -27,6 +27,7 @@ extension MachineSpec {
         if let driver, driver != .qemu {
             needed.append(.init(.hostDriver, for: "driver \(driver.rawValue)", remedy: "omit --driver"))
         }
+        if nested { needed.append(.init(.hostNested, for: "nested virtualization", remedy: "omit --nested")) }
         return needed
     }
 

@@ -1,6 +1,6 @@
 extension MachineField {
     /// The image and the virtual hardware.
-    static let resources: [MachineField] = [image, kernel, cpus, memory, driver, accel]
+    static let resources: [MachineField] = [image, kernel, cpus, memory, driver, accel, nested]
 
     package static let image = MachineField(
         "image", flag: nil, Codecs.string, example: "debian",
@@ -36,4 +36,9 @@ extension MachineField {
         about: "The accelerator.",
         standard: .text("auto"),
         read: { $0.spec.accel }, create: { $0.accel = $1 })
+
+    package static let nested = MachineField(
+        "nested", flag: "nested", Codecs.flag, example: "true",
+        about: "Let a guest under KVM run VMs of its own.",
+        read: { $0.spec.nested }, create: { $0.nested = $1 })
 }

@@ -21,6 +21,8 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var accelerator: Accelerator
     /// The host's processor, where the guest sees it.
     package var processor: String?
+    /// Whether the guest was denied nested virtualization; nil is no.
+    package var hidesNesting: Bool?
     /// The volumes that the run had when its memory was kept, and what was plugged in where.
     package var volumes: [VolumeID]?
     /// What the run had of what its VMM was started with, when its memory was kept.

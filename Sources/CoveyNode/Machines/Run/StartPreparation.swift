@@ -129,6 +129,7 @@ extension LaunchPlan {
             runFolder: layout.runFolder(id, generation), memoryFile: layout.memoryFile(id, generation),
             consoleLog: layout.console(id), consoleLimit: node.settings.consoleLimit,
             user: node.instance.user(slot: slot), slots: shape?.slots?.count ?? 0)
+        nestedVirtualization = machine.spec.nested
         givesMemoryBack = shape?.givesMemoryBack ?? false
         if let shape { memoryPadding = shape.memoryPadding(under: accelerator) }
     }

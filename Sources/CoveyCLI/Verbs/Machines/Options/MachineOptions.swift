@@ -57,6 +57,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.kernel) var kernel: String?
         @Option(.driver) var driver: DriverName?
         @Option(.accel) var accel: Accelerator?
+        @Flag(.nested) var nested = false
 
         func apply(to request: inout MachineRequest) {
             request.cpus = cpus
@@ -64,6 +65,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.kernel = kernel
             request.driver = driver
             request.accel = accel
+            request.nested = nested
         }
     }
 
