@@ -15,8 +15,11 @@ import Testing
             ([.task, .taskFromSnapshot], "user workdir priority preemptible"),
             ([.task, .pool], "egress"),
             ([.pool], "ttl"),
-            ([.task], "kernel cpus memory driver accel disk disk-limit volume share scratch tmpfs shm-size file"),
-            ([.task], "user-data network publish network-limit hostname ssh-key ulimit sysctl no-init stop-signal"),
+            ([.task], "kernel cpus memory driver accel nested disk disk-limit volume share scratch tmpfs shm-size"),
+            (
+                [.task],
+                "file user-data network publish network-limit hostname ssh-key ulimit sysctl no-init stop-signal"
+            ),
             ([.task], "stop-timeout cold description node node-label tolerate strategy spread colocate"),
             ([], "restart ready health health-period health-timeout health-start-period health-failures"),
             ([], "health-successes health-action idle-stop start-at-boot on-host-shutdown no-start protect"),
