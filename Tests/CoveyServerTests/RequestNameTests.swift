@@ -1,6 +1,8 @@
 import CoveyClient
 import CoveyModel
+import CoveyNetwork
 import CoveyStore
+import Synchronization
 import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct RequestNameTests {
@@ -21,6 +23,7 @@ import Testing
         let none = try #require(EgressPolicy("none"))
         try await TestCluster.with { cluster in
             try await cluster.addBase()
+            cluster.hosts[0].gateway.state.withLock { $0.networks = NetworkHostFacts(available: true) }
             try await cluster.addMachine("old", in: "default") { $0.egress = none }
             try await cluster.local { client async throws in
                 var (request, change) = (MachineRequest(image: "base"), MachineChange())
