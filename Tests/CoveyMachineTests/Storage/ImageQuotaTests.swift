@@ -35,7 +35,7 @@ struct ImageQuotaTests {
             try #require(try await register("big.ext4", "--detach").code == 0)
             for _ in 0..<2 {
                 let outcome = try await host.run("run", "--tenant", "t", "--rm", "own", "true", limit: .seconds(300))
-                #expect(outcome.code == 7 && outcome.error.contains("disk quota"), "\(outcome)")
+                #expect(outcome.code == 125 && outcome.error.contains("disk quota"), "\(outcome)")
                 try await eventually("the VM is gone") {
                     try await host.succeed("ps", "--tenant", "t", "-a", "-q").lines == []
                 }
