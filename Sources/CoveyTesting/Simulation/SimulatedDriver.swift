@@ -184,6 +184,13 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
     package func powerDown() async throws {
         let name = handle.processName
         guard host.processes[name]?.guest.booted == true else { return }
+        // A guest that reacts to the button shuts down cleanly.
+        host.change { state in
+            if state.processes[name]?.guest.isDirty == true {
+                state.guestSteps[handle.machine, default: []] += [.stopSignal, .flush]
+            }
+            state.processes[name]?.guest.isDirty = false
+        }
         host.end(name, .poweredOff)
     }
 
