@@ -105,7 +105,9 @@ import Testing
                     }
                 }
                 // The first one is read and refused for its content.
-                #expect(error?.code == code || (code == .exhausted && error?.code == .unavailable), "\(size)")
+                // For the second the stream is reset, which the client cannot tell from a lost connection.
+                let isReset = code == .exhausted && [.unavailable, .outcomeUnknown].contains(error?.code)
+                #expect(error?.code == code || isReset, "\(size)")
                 #expect(error != nil)
             }
         }
