@@ -53,10 +53,11 @@ import Testing
                 .standard, name: "v", spec: VolumeSpec(size: .mebibytes(16)), node: node, requestID: "v")
             let network = try await repositories.networks.create(
                 .standard, NetworkRequest(name: "n", block: AddressBlock("10.1.0.0/16")), requestID: "n")
-            var source = MachineRequest(image: "base")
-            (source.name, source.noStart, source.networks) = ("source", true, [])
-            let machine = try await cluster.local { [source] in try await $0.createMachine(source) }.subject
-            try await repositories.machines.writer(for: machine.metadata.id, on: node).updateStatus { status in
+            let machine = try await repositories.machines.create(
+                .standard, name: "source", spec: MachineSpec(image: "base", wanted: .stopped), node: node,
+                requestID: "m"
+            ).machine
+            _ = try await repositories.machines.updateStatus(machine.metadata.id) { status in
                 (status.phase, status.runGeneration) = (.stopped, 1)
             }
             let snapshot = try await repositories.snapshots.create(

@@ -6,16 +6,18 @@ internal import Logging
 
 extension ActiveRun {
     /// Asks the guest to shut down, in the background. A failure is only logged, because the stop has a deadline.
-    func shutDownGuest(grace: Duration, logger: Logger) {
+    func shutDownGuest(grace: Duration, on vm: MachineContext) {
         let (session, isPaused) = (session, state.isPaused)
-        spawn { [vmm] in
+        spawn { [vmm, link, clock = vm.clock, logger = vm.logger] in
             do {
                 try await withDeadline(max(grace, RunStateMachine.killLimit), "shutting down the guest") {
                     if isPaused { try await vmm.resume() }
                     if let session {
                         try await session.shutdown(.powerOff, grace: grace)
                     } else if grace > .zero {
-                        try await vmm.powerDown()
+                        // An adopted or resumed guest is about to connect. Only its agent knows the stop timeout.
+                        try await clock.sleep(min(grace / 2, .seconds(2)))
+                        if link.session == nil { try await vmm.powerDown() }
                     }
                 }
             } catch {
@@ -28,7 +30,7 @@ extension ActiveRun {
     func repeatShutdown(on vm: MachineContext) {
         guard let stop = state.stop, stop.mode != .powerOff else { return }
         let left = stop.mode == .graceful ? stop.deadline - vm.clock.uptime() : .zero
-        shutDownGuest(grace: max(left, .zero), logger: vm.logger)
+        shutDownGuest(grace: max(left, .zero), on: vm)
     }
 
     /// Frees a worker that waits for a slow guest while a kill or a deletion is due, by closing the guest's session.

@@ -117,7 +117,7 @@ final class RunSupervisor {
         case .storeStopping:
             try await vm.move(to: .stopping)
             try vm.faults.reach("stop.recorded")
-        case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, logger: vm.logger)
+        case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, on: vm)
         case .kill:
             run.note(.killed)
             try await withDeadline(RunCleanup.killLimit, "killing the VMM") { [supervisor] in
