@@ -20,7 +20,7 @@ package final class APIServer: Sendable {
     private let health: HealthStatus
     private let limiter: CallLimiter
     private let audit: AuditLog?
-    private let diskGate: [any ServerInterceptor]
+    private let diskGate: DiskGate?
 
     /// Makes a server; it touches nothing until ``run(onReady:)``.
     ///
@@ -51,7 +51,7 @@ package final class APIServer: Sendable {
         authenticator = Authenticator(
             context.access, nodes: repositories.nodes, now: repositories.now, verify: verifyJWT)
         self.audit = audit
-        diskGate = reserve.map { [DiskGate(reserve: $0, refusesCreation: peers == nil)] } ?? []
+        diskGate = reserve.map { DiskGate(reserve: $0, refusesCreation: peers == nil) }
         self.logger = logger
         descriptors = try APIDescriptors()
         health = HealthStatus(services: descriptors.services)
@@ -208,7 +208,8 @@ package final class APIServer: Sendable {
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
             callers: callers, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
-            limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, logger: logger)
+            limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, diskGate: diskGate, logger: logger
+        )
         let auditing: [any RegistrableRPCService] = audit.map { [AuditService(context: context, log: $0)] } ?? []
         return GRPCServer(
             transport: transport,
@@ -223,7 +224,7 @@ package final class APIServer: Sendable {
                 ClusterService(context: context), ReflectionService(descriptors),
                 TenantService(repositories: context.repositories), AuthService(context: context),
                 TokenService(context: context), RoleService(context: context),
-            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain] + diskGate)
+            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain])
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {

@@ -25,6 +25,7 @@ package struct CallChain: ServerInterceptor {
     /// Where calls are forwarded; nil outside a cluster.
     private let peers: PeerPool?
     private let audit: AuditLog?
+    private let diskGate: DiskGate?
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
@@ -38,9 +39,10 @@ package struct CallChain: ServerInterceptor {
 
     init(
         callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limiter: CallLimiter,
-        shutdown: Latch, peers: PeerPool? = nil, audit: AuditLog? = nil, logger: Logger
+        shutdown: Latch, peers: PeerPool? = nil, audit: AuditLog? = nil, diskGate: DiskGate? = nil, logger: Logger
     ) {
         self.audit = audit
+        self.diskGate = diskGate
         self.peers = peers
         self.callers = callers
         self.rules = rules
@@ -67,6 +69,7 @@ package struct CallChain: ServerInterceptor {
                 caller.node == nil ? try await limiter.admit(caller, rule.class, streamsInput: streamsInput) : nil
             if shutdown.isRaised { throw CallChain.stopping }
             try rule.admit(caller)
+            try await diskGate?.admit(rule)
             let gate = MessageGate(
                 method: method, rule: rule, caller: caller, audited: audited, confirm: confirm,
                 streamsInput: streamsInput)

@@ -1,26 +1,21 @@
 internal import CoveyModel
 internal import CoveySystem
-internal import GRPCCore
 
 /// On a full disk, refuses calls that create resources, and gives the other writing calls space from the reserve.
-struct DiskGate: ServerInterceptor {
+struct DiskGate: Sendable {
     let reserve: DiskReserve
     /// False in a cluster, where another node may hold what is created.
     let refusesCreation: Bool
     private let pool = BlockingPool("covey-reserve")
 
-    func intercept<Input: Sendable, Output: Sendable>(
-        request: StreamingServerRequest<Input>, context: ServerContext,
-        next: @Sendable (StreamingServerRequest<Input>, ServerContext) async throws -> StreamingServerResponse<Output>
-    ) async throws -> StreamingServerResponse<Output> {
-        if let effect = MethodRule.current?.permissions.first, effect.verb != .read {
-            try await pool.run { try admit(effect) }
-        }
-        return try await next(request, context)
+    /// Errors: ``ErrorCode/exhausted``.
+    func admit(_ rule: MethodRule) async throws {
+        guard let effect = rule.permissions.first, effect.verb != .read else { return }
+        try await pool.run { try admit(effect: effect) }
     }
 
     /// Blocks.
-    private func admit(_ effect: Permission) throws {
+    private func admit(effect: Permission) throws {
         if refusesCreation, effect.verb == .create, Permission.Kind.workloads.contains(effect.kind),
             try freeSpace(in: reserve.directory) < DiskReserve.fullBelow
         {
