@@ -18,7 +18,7 @@ package struct Examination: Sendable {
     /// What was found, one finding a requirement.
     package func findings() -> [Finding] {
         [
-            architecture, kernel, memory, hugePages, controlGroups, descriptors, user,
+            architecture, kernel, memory, controlGroups, descriptors, user,
         ] + distribution + tools + programs + network + permissions + places
     }
 
@@ -68,20 +68,16 @@ package struct Examination: Sendable {
                 "host.memory", .warning, "/proc/meminfo does not report the available memory", remedy: "mount proc")
         }
         let text = "\(ByteCount(free).rounded) of \(ByteCount(total).rounded) memory available"
-        guard free < 512 << 20 else { return Finding("host.memory", .pass, text) }
+        guard free < 512 << 20 else { return Finding("host.memory", .pass, "\(text); \(hugePages)") }
         return Finding(
             "host.memory", .warning, text, remedy: "free up memory: a VM uses 256 MiB by default")
     }
 
     /// Guest memory is a memfd, so it follows the setting for shared memory, not the one for anonymous memory.
-    private var hugePages: Finding {
+    private var hugePages: String {
         let path = "/sys/kernel/mm/transparent_hugepage/shmem_enabled"
         let setting = host.text(path)?.drop { $0 != "[" }.dropFirst().prefix { $0 != "]" } ?? "never"
-        let text =
-            setting == "never" || setting == "deny"
-            ? "guests get no huge pages; under KVM they may run faster with advise in \(path)"
-            : "guests can get huge pages (\(setting))"
-        return Finding("host.huge-pages", .pass, text)
+        return "huge pages for guests: \(setting)"
     }
 
     private func kilobytes(_ name: String) -> Int64? {

@@ -208,8 +208,8 @@ package final class APIServer: Sendable {
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
             callers: callers, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
-            limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, diskGate: diskGate, logger: logger
-        )
+            limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, diskGate: diskGate,
+            logger: logger)
         let auditing: [any RegistrableRPCService] = audit.map { [AuditService(context: context, log: $0)] } ?? []
         return GRPCServer(
             transport: transport,
