@@ -51,10 +51,8 @@ final class BootTemplates: Sendable {
                 try BootTemplateKey(plan, of: tenant, driver: driver.name, on: node)
             })
         else { return (try await driver.launch(plan), nil) }
-        guard let template = find(key) else {
-            let vmm = try await driver.launch(plan)
-            state.withLock { _ = $0.booting.insert(plan.machine) }
-            return (vmm, nil)
+        guard let template = find(key, for: plan.machine) else {
+            return (try await driver.launch(plan), nil)
         }
         do { return (try await restore(template, plan, driver), template) } catch let error as CoveyError {
             // After these a VMM may be left, which only the caller can recover from.
@@ -63,7 +61,7 @@ final class BootTemplates: Sendable {
             // The VM boots, so the fault was the template's.
             node.logger.warning("boot template discarded", metadata: ["error": "\(error)"])
             state.withLock { if $0.entries[key]?.template == template { Self.remove(key, &$0) } }
-            _ = find(key)
+            _ = find(key, for: plan.machine)
             return (vmm, nil)
         }
     }
@@ -114,7 +112,7 @@ final class BootTemplates: Sendable {
     }
 
     /// A miss asks for a build.
-    private func find(_ key: BootTemplateKey) -> BootTemplate? {
+    private func find(_ key: BootTemplateKey, for machine: MachineID) -> BootTemplate? {
         state.withLock { state in
             if let entry = state.entries[key], entry.template != nil || node.clock.uptime() < entry.retryAt {
                 if entry.template != nil { state.entries[key]?.lastUse = node.clock.uptime() }
@@ -123,6 +121,7 @@ final class BootTemplates: Sendable {
             if !state.wanted.contains(key), state.wanted.count < node.settings.bootTemplates {
                 state.wanted.append(key)
             }
+            state.booting.insert(machine)
             changed.notify()
             return nil
         }
@@ -160,10 +159,11 @@ final class BootTemplates: Sendable {
         let earlier = state.withLock { $0.entries[key]?.timeouts ?? 0 }
         var timeouts = 0
         do {
-            let end = node.clock.uptime() + Self.longestDelay
+            // Later starts are not waited for, or a steady flow of them would keep the build off.
+            let (end, missed) = (node.clock.uptime() + Self.longestDelay, state.withLock { $0.booting })
             repeat {
                 try await node.clock.sleep(Self.delay)
-            } while node.clock.uptime() < end && state.withLock({ !$0.booting.isEmpty })
+            } while node.clock.uptime() < end && state.withLock({ !$0.booting.isDisjoint(with: missed) })
             template = try await builder.build(key, at: path, within: .seconds(60 << min(earlier, 3)))
         } catch {
             guard !Task.isCancelled else { return }

@@ -34,7 +34,7 @@ final class TemplateStart: ReconcileHook, PoststopHook {
     func poststop(_ handle: MachineHandle) { templates.noteBooted(vm.id) }
 
     func reconcile(_ machine: VirtualMachine) async throws {
-        guard let run = vm.run else { return }
+        guard let run = vm.run else { return templates.noteBooted(vm.id) }
         let state = run.state
         if state.isServing || state.isPaused || run.age >= vm.settings.readyLimit { templates.noteBooted(vm.id) }
         if state.agentConnectedAt != nil || run.link.session != nil { unproven = nil }

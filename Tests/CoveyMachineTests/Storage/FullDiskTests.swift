@@ -53,13 +53,14 @@ struct FullDiskTests {
     }
 
     private func populate(_ host: TestHost) async throws {
+        try await runScript(#"mkdir -p "$1/bin" && cp /bin/busybox "$1/bin/sh""#, "\(host.folder)/tree")
         let commands = [
             "network create lan", "volume create data --size 128M", "tenant create team",
             "role create few --allow vm:read", "token create key --role viewer",
             "vm create --name writer --volume data:/data busybox", "vm create --name chatty busybox",
             "snapshot create chatty saved", "pool create warm --from saved --size 1",
             "task run --name done --snapshot saved -- true", "vm create --name stopped --no-start busybox",
-            "image promote stopped copy",
+            "image register copy \(host.folder)/tree --init none --cmd /bin/sh",
         ]
         for command in commands {
             let outcome = try await host.run(command.split(separator: " ").map(String.init), limit: .seconds(180))
