@@ -72,10 +72,10 @@ struct FullDiskTests {
 
     private func stall(_ host: TestHost) async throws {
         let boot = try await host.bootID("writer")
-        let script = "until [ -e /tmp/go ]; do sleep 1; done; yes | head -c 40000000 >/data/big; sync; touch /tmp/done"
+        let script = "yes | head -c 40000000 >/data/big; sync; touch /tmp/done"
+        let size = try freeSpace(in: host.root).bytes - (24 << 20)
+        try await runScript(#"fallocate -l "$2" "$1""#, filler(host), "\(size)")
         try await host.succeed("exec", "-d", "writer", "--", "sh", "-c", script)
-        try await fill(host)
-        try await host.succeed("exec", "writer", "--", "touch", "/tmp/go")
         try await eventually("the writer is stalled", within: .seconds(120)) {
             try await host.succeed("vm", "explain", "writer").text.contains("DiskFull is true: WritesWaiting")
         }
