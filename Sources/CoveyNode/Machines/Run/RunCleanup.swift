@@ -15,6 +15,8 @@ final class RunCleanup {
         let exit: ProcessExit?
         /// The exit code of the main process.
         let code: Int32?
+        /// Why the guest refused to start the workload.
+        let setupError: CoveyError?
     }
 
     /// How long a killed VMM may take to exit.
@@ -39,7 +41,10 @@ final class RunCleanup {
     /// Handles the exit of the current run's VMM.
     func finish(_ run: ActiveRun, _ exit: ProcessExit?) async throws {
         await drainOutput(run)
-        let ended = EndedRun(generation: run.generation, end: run.state.end(exit), exit: exit, code: run.state.exitCode)
+        let state = run.state
+        let ended = EndedRun(
+            generation: run.generation, end: state.end(exit), exit: exit, code: state.exitCode,
+            setupError: state.setupError)
         unrecorded = ended
         await vm.slot.release()
         try await finish(ended)
@@ -52,7 +57,7 @@ final class RunCleanup {
         try vm.faults.reach("end.recorded")
         try await cleanUp(ended.generation)
         try vm.faults.reach("end.cleaned")
-        try await conclude()
+        try await conclude(setupError: ended.setupError)
     }
 
     func destroyUnresponsive(_ machine: VirtualMachine, because end: RunEnd) async throws {
@@ -90,7 +95,7 @@ final class RunCleanup {
     }
 
     /// Stores the final phase of a run that has been cleaned up.
-    func conclude() async throws {
+    func conclude(setupError: CoveyError? = nil) async throws {
         let machine = try await vm.store.updateStatus { status in
             guard status.phase == .stopping || status.phase == .unknown else { return }
             let failed = [.crashed, .vmmDied, .unhealthy].contains(status.lastEnd)
@@ -99,7 +104,7 @@ final class RunCleanup {
         }
         // Execs continue when saved memory is restored.
         if machine.status.isKept { return }
-        try await channels.finishAll(vm.id, code: machine.status.exitCode ?? 137)
+        try await channels.finishAll(vm.id, code: machine.status.exitCode ?? 137, reason: setupError)
     }
 
     /// The stored handle of a run, or one derived from the VM's id and the generation.
