@@ -147,6 +147,7 @@ struct UploadedImage {
             defer { group.cancelAll() }
             group.addTask(operation: write)
             group.addTask {
+                // qemu-img does not report how much it has written.
                 while true {
                     try await Task.sleep(for: .milliseconds(100))
                     try allowance.check(try await pool.run { _ in try FileFacts(file).allocated }, for: "the image")

@@ -29,11 +29,11 @@ function outcome({ result }) {
   return ["ok", "started", "cancelled"].includes(result) ? result : "failed";
 }
 
-/** Clients name VMs by ID, which tells a reader little. */
 function subject(entry) {
   return entry.creator ? `${entry.subject} (${entry.creator})` : entry.subject;
 }
 
+/** Clients name VMs by ID, which tells a reader little. */
 function resource(entry) {
   return vms.value?.get(entry.resource)?.metadata.name ?? entry.resource;
 }
