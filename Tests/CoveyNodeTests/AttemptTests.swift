@@ -142,6 +142,18 @@ import Testing
         }
     }
 
+    @Test("on a full disk the output of a removed task goes without waiting for the next sweep")
+    func fullDisk() async throws {
+        try await with { rig in
+            try rig.start(diskLeft: { ByteCount(0) })
+            let task = try await submit(rig, "say", "a")
+            _ = try await result(task, rig)
+            #expect(try listFolder(rig.layout.tasks) == ["\(task)"])
+            try await rig.repositories.tasks.cancel(task, deletes: true)
+            try await rig.eventually("its output is gone") { try listFolder(rig.layout.tasks).isEmpty }
+        }
+    }
+
     @Test("the usage history has the host, and forgets a deleted VM")
     func history() async throws {
         try await with { rig in

@@ -28,8 +28,12 @@ final class DiskMonitor: Sendable {
         return try await node.pool.run { reserve.makeRoom(for: purpose) }
     }
 
-    /// Runs until it is cancelled, and calls `changed` when ``isFull`` has changed.
-    func run(changed: () -> Void) async throws {
+    /// Runs until it is cancelled.
+    ///
+    /// - Parameters:
+    ///   - changed: Called when ``isFull`` has changed.
+    ///   - collect: Removes garbage; called at every check that finds the disk full.
+    func run(changed: () -> Void, collect: () async throws -> Void) async throws {
         guard let diskLeft else { return }
         while true {
             do {
@@ -39,6 +43,7 @@ final class DiskMonitor: Sendable {
                         level: isFull ? .error : .notice, isFull ? "the disk is full" : "the disk has space")
                     changed()
                 }
+                if isFull { try await collect() }
                 try await node.pool.run { [reserve] in try reserve?.refill() }
             } catch let error as SystemError {
                 node.logger.debug("cannot check the disk's free space", metadata: ["error": "\(error)"])

@@ -98,7 +98,9 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.artifacts.run { self.wakeActive() } }
             group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.wakeActive() } }
             group.addTask { try await self.volumes.run { self.wakeActive() } }
-            group.addTask { try await self.services.disk.run { self.wakeActive() } }
+            group.addTask {
+                try await self.services.disk.run(changed: self.wakeActive, collect: self.taskOutputs.collect)
+            }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.services.bootTemplates.run() }

@@ -82,11 +82,16 @@ package struct TaskOutputs: Sendable {
     /// Removes what deleted tasks have left, and the oldest outputs above ``limit``, until it is cancelled.
     func run() async throws {
         while true {
-            do { try await sweep() } catch {
-                try Task.checkCancellation()
-                node.logger.warning("cannot remove the output of old tasks", metadata: ["error": "\(error)"])
-            }
+            try await collect()
             try await node.clock.sleep(.seconds(300))
+        }
+    }
+
+    /// One round of ``run()``. A failure is only logged.
+    func collect() async throws {
+        do { try await sweep() } catch {
+            try Task.checkCancellation()
+            node.logger.warning("cannot remove the output of old tasks", metadata: ["error": "\(error)"])
         }
     }
 
