@@ -13,7 +13,7 @@ import Testing
 @Suite("Ending a VM", .timeLimit(.minutes(10))) struct EndingTests {
     /// Every way in which Covey ends a VM that has written to a volume.
     enum Way: CaseIterable, Sendable {
-        case stop, stopIgnored, stopWithoutTimeout, restart, suspend, hostShutdown, cancelledStart
+        case stop, stopIgnored, stopWithoutTimeout, restart, suspend, suspendPaused, hostShutdown, cancelledStart
         case kill, killPaused, killDuringStop, forcedRemoval, gracefulRemoval, powerOff
         case expiry, idleStop, preemption, failedHealthCheck
         case taskExit, taskTimeout, taskCancel, taskRemoval, parentCancel
@@ -25,7 +25,8 @@ import Testing
                 .expiry, .idleStop, .preemption, .failedHealthCheck, .taskExit, .taskTimeout, .taskCancel, .taskRemoval,
                 .parentCancel:
                 [.stopSignal, .flush]
-            case .stopWithoutTimeout, .suspend, .kill, .killPaused, .forcedRemoval: [.flush]
+            case .stopWithoutTimeout, .suspend, .suspendPaused, .kill, .forcedRemoval: [.flush]
+            case .killPaused: [.flush, .flush]
             case .powerOff: []
             }
         }
@@ -200,6 +201,10 @@ import Testing
         case .stopWithoutTimeout: try await change { ($0.wanted, $0.stopTimeoutMilliseconds) = (.stopped, 0) }
         case .restart: try await change { $0.restartRequest += 1 }
         case .suspend: try await change { ($0.wanted, $0.suspends) = (.stopped, true) }
+        case .suspendPaused:
+            try await change { $0.wanted = .paused }
+            try await rig.wait(id, "paused") { $0?.status.phase == .paused }
+            try await change { ($0.wanted, $0.suspends) = (.stopped, true) }
         case .hostShutdown: try await change { $0.hold = HostHold(boot: rig.host.bootID, grace: .seconds(600)) }
         case .cancelledStart:
             // Without an agent the operation stays open.
@@ -213,6 +218,7 @@ import Testing
                 try await rig.wait(id, "not running") { $0?.status.phase != .running }
                 try await rig.eventually("the signal") { way == .killPaused || rig.host.guestSteps(id) != [] }
             }
+            if way == .killPaused { rig.host.write(in: id) }
             try await change { ($0.wanted, $0.stopMode) = (.stopped, .kill) }
         case .forcedRemoval: try await change { ($0.wanted, $0.deleting, $0.stopMode) = (.stopped, true, .kill) }
         case .gracefulRemoval: try await change { $0.deleting = true }

@@ -132,7 +132,9 @@ import Testing
             let stopped = try await test.addMachine("stopped", phase: .stopped).metadata.id
             // It waits for its restart.
             let crashed = try await test.addMachine("crashed", phase: .stopped).metadata.id
+            let deleted = try await test.addMachine("deleted").metadata.id
             let machines = test.repositories.machines
+            _ = try await machines.updateSpec(deleted) { $0.deleting = true }
             _ = try await machines.updateSpec(stopped) { $0.wanted = .stopped }
             _ = try await machines.updateSpec(paused) { $0.wanted = .paused }
             _ = try await machines.updateSpec(down) { $0.onHostShutdown = .stayDown }
@@ -145,9 +147,9 @@ import Testing
                 #expect(held.map(\.spec.wanted) == [.running, .running, .stopped, .running])
                 break
             }
-            for id in [web, paused, down] { try await machines.updateStatus(id) { $0.phase = .stopped } }
+            for id in [web, paused, down, deleted] { try await machines.updateStatus(id) { $0.phase = .stopped } }
             let ends = try await answer
-            #expect(Set(ends.map(\.name)) == ["web", "paused", "down", "crashed"])
+            #expect(Set(ends.map(\.name)) == ["web", "paused", "down", "crashed", "deleted"])
             #expect(ends.allSatisfy { $0.isDone && $0.phase == .stopped })
             #expect(try await machines.get(stopped).spec.hold == nil)
 

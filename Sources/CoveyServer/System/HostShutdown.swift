@@ -25,7 +25,7 @@ struct HostShutdown: Sendable {
         }
         let boot = try await boot()
         let hold = HostHold(boot: boot, grace: max(limit - Self.margin, limit / 2))
-        let goals = try await change { spec in
+        let held = try await change { spec in
             spec.hold = hold
             if spec.onHostShutdown == .stayDown { spec.wanted = .stopped }
             if spec.pool != nil {
@@ -40,6 +40,10 @@ struct HostShutdown: Sendable {
             // One that has ended may wait for its restart.
             !$0.status.phase.hasEnded || $0.spec.wanted != .stopped
         }
+        // A VM that is being deleted may still be flushing its volumes.
+        let listing = try await context.repositories.machines.list(node: context.settings.node)
+        let goals = held.union(
+            listing.items.filter { $0.spec.deleting && !$0.status.phase.hasEnded }.map(\.metadata.id))
         do {
             try await withDeadline(limit, "stopping the VMs") {
                 try await finish(goals, tell) { $0.status.phase.hasEnded }

@@ -31,6 +31,7 @@ final class PauseHook: ReconcileHook {
                     remedy: "stop the VM, or create it with another --driver",
                     resource: ResourceReference("vm", machine.metadata.name))
             }
+            await flush(run)
             try await withDeadline(Self.limit, "pausing the VM") { try await vmm.pause() }
         } catch let error where !error.stopsWorker {
             let problem = CoveyError.wrapping(error)
@@ -42,6 +43,13 @@ final class PauseHook: ReconcileHook {
         run.setPaused(true)
         try vm.faults.reach("pause.stopped")
         try await vm.move(to: .paused)
+    }
+
+    /// A paused guest cannot flush if it is suspended later, and its memory is then discarded.
+    private func flush(_ run: ActiveRun) async {
+        do { try await run.servingSession?.flushIfSupported(within: RunStateMachine.killLimit) } catch {
+            vm.logger.info("cannot flush the guest's disks before a pause", metadata: ["error": "\(error)"])
+        }
     }
 
     /// Resumes the vCPUs and sets the guest's clock, which was paused with them.

@@ -30,7 +30,7 @@ struct SuspendJob: MachineJob, ReconcileHook {
                     vm.logger.info("cannot freeze the guest's processes", metadata: ["error": "\(error)"])
                 }
             }
-            // The memory may be discarded by a cold start or a deletion. A paused guest cannot respond.
+            // The memory may be discarded by a cold start or a deletion. A paused guest has flushed already.
             do {
                 if !run.state.isPaused { try await session?.flushIfSupported(within: machine.saveLimit / 2) }
             } catch let error as CoveyError {
