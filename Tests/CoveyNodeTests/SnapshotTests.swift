@@ -255,4 +255,48 @@ import Testing
             #expect(try await ready().count == 2)
         }
     }
+
+    @Test("retention keeps a snapshot for as long as a pool uses it")
+    func retention() async throws {
+        try await Rig.with { rig in
+            let time = ManualTime()
+            try rig.start(clock: time.node)
+            let schedule = try SnapshotSchedule(every: .seconds(3600), keep: 1)
+            _ = try await running(rig) { $0.snapshots = schedule }
+            @Sendable func expect(_ names: [String]) async throws {
+                try await rig.eventually("snapshots \(names)") {
+                    let snapshots = try await rig.repositories.snapshots.list().items
+                    return snapshots.map(\.metadata.name).sorted() == names
+                        && snapshots.allSatisfy { $0.status.state == .ready && !$0.spec.deleting }
+                }
+            }
+            try await expect(["web-1"])
+            let first = try await rig.repositories.snapshots.get(.standard, "web-1")
+            let spec = try PoolSpec(snapshot: first.metadata.id, snapshotName: "web-1", size: 0)
+            _ = try await rig.repositories.pools.create(
+                .standard, name: "ci", spec: spec, requestID: "ci")
+            for names in [["web-1", "web-2"], ["web-1", "web-3"]] {
+                time.clock.advance(by: .seconds(3601))
+                rig.current?.lookAtAll()
+                try await expect(names)
+            }
+        }
+    }
+
+    @Test("a snapshot that would pass the storage quota is refused, and its VM keeps running")
+    func quota() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let id = try await running(rig)
+            try writeFileAtomically(rig.layout.disk(id), [UInt8](repeating: 1, count: 2 << 20))
+            let used = try await rig.repositories.tenants.get(.standard).status.usage[.storage] ?? 0
+            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 1 << 20 }
+            let refusal = try await rig.wait(try await take(rig, id, "large")).status.error
+            #expect(refusal?.code == .exhausted && refusal?.message.contains("storage quota") == true)
+            #expect(try await rig.repositories.snapshots.list().items.isEmpty && rig.layers().isEmpty)
+            try await expectSource(rig, id)
+            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 3 << 20 }
+            #expect(try await rig.wait(try await take(rig, id, "fits")).status.state == .succeeded)
+        }
+    }
 }

@@ -36,6 +36,7 @@ final class SnapshotFiles: Sendable {
         _ template: TemplateID, of machine: VirtualMachine, memory: KeptMemory?, at: Timestamp, _ writer: MachineWriter
     ) async throws {
         let (layout, target) = (node.layout, directory(template))
+        try await checkQuota(template, of: machine, memory: memory, writer)
         try await layers.freeze(machine, for: template, sharingWith: layout.snapshotDisk(template))
         try node.faults.reach("snapshot.disk")
         let (record, written) = try await node.pool.run {
@@ -53,6 +54,19 @@ final class SnapshotFiles: Sendable {
             status.vmmVersion = record?.vmmVersion
             status.accelerator = record?.accelerator
         }
+    }
+
+    /// Must precede the freeze, after which a repeated attempt would find nothing to charge.
+    private func checkQuota(
+        _ template: TemplateID, of machine: VirtualMachine, memory: KeptMemory?, _ writer: MachineWriter
+    ) async throws {
+        guard let allowance = try await writer.storageAllowance(of: machine.metadata.tenant),
+            try await snapshot(template)?.status.state == .pending
+        else { return }
+        let needed = try await node.pool.run { [directory = node.layout.folder(machine.metadata.id)] in
+            try measure(directory, prefix: "root").bytes + (try memory?.readRecord().size ?? 0)
+        }
+        try allowance.check(needed, for: "the snapshot")
     }
 
     /// Syncs a snapshot's memory, which its VM did not wait for. Idempotent.

@@ -46,17 +46,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
     ) async throws -> Covey_V1_SnapshotMutation {
         let snapshot = try await snapshot(request.tenant, request.name)
         let replicas = try await SnapshotReplication(context: context, original: snapshot).replicas()
-        let all = ([snapshot] + replicas).map(\.metadata.id)
-        if let pool = try await context.repositories.pools.list().items.first(where: { all.contains($0.spec.snapshot) })
-        {
-            throw CoveyError(
-                .conflict, "pool \(pool.metadata.name) uses snapshot \(snapshot.metadata.name)",
-                remedy: "covey pool rm \(pool.metadata.name)",
-                resource: ResourceReference("snapshot", snapshot.metadata.name))
-        }
-        for copy in [snapshot] + replicas {
-            try await context.repositories.tasks.checkUnused(copy.metadata, kind: "snapshot")
-        }
+        try await context.repositories.snapshots.checkUnused(snapshot, replicas: replicas)
         for replica in replicas where !replica.spec.deleting {
             _ = try await context.repositories.snapshots.requestRemoval(
                 replica.metadata.id, node: context.settings.node, requestID: context.requestID(""))

@@ -189,6 +189,19 @@ package struct Snapshots: Sendable {
         return (made.resource, made.operation)
     }
 
+    /// Errors: ``ErrorCode/conflict`` if a pool or an unfinished task needs a snapshot or one of its replicas.
+    package func checkUnused(_ snapshot: Snapshot, replicas: [Snapshot] = []) async throws {
+        let copies = [snapshot] + replicas
+        let pools = try await ResourceTable<Pool>(core: core).list(nil).items
+        if let pool = pools.first(where: { copies.map(\.metadata.id).contains($0.spec.snapshot) }) {
+            throw CoveyError(
+                .conflict, "pool \(pool.metadata.name) uses snapshot \(snapshot.metadata.name)",
+                remedy: "covey pool rm \(pool.metadata.name)",
+                resource: ResourceReference("snapshot", snapshot.metadata.name))
+        }
+        for copy in copies { try await Tasks(core: core).checkUnused(copy.metadata, kind: "snapshot") }
+    }
+
     /// Removes all keys of a snapshot in one transaction; idempotent.
     package func remove(_ id: SnapshotID) async throws { try await table.remove(id) }
 

@@ -3,7 +3,7 @@ internal import CoveyStore
 internal import CoveyVMM
 internal import Logging
 
-/// Requests scheduled snapshots, and removes those beyond the retention count.
+/// Requests scheduled snapshots, and removes those beyond the retention count that no pool or task uses.
 final class SnapshotScheduleHook: ReconcileHook {
     private static let condition = "SnapshotsFail"
     private static let retryDelay = Duration.seconds(300)
@@ -30,6 +30,9 @@ final class SnapshotScheduleHook: ReconcileHook {
             .filter { !$0.spec.deleting && $0.status.state == .ready }
             .sorted { $0.moment < $1.moment }
         for old in taken.dropLast(schedule.keep) {
+            do { try await snapshots.checkUnused(old) } catch let error as CoveyError where error.code == .conflict {
+                continue
+            }
             _ = try await snapshots.requestRemoval(
                 old.metadata.id, node: vm.node.id, requestID: "schedule-\(old.metadata.id)")
         }
