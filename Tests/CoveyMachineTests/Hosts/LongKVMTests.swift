@@ -17,9 +17,9 @@ struct LongKVMTests {
                 try await host.take(package, as: "covey.deb")
                 try await host.take(outer.programs.kernelPackage, as: "kernel.deb")
                 try await run(host, "dpkg -i /root/covey.deb && covey kernel import /root/kernel.deb")
+                try await devices(host)
                 try await boots(host)
                 try await copies(host)
-                try await devices(host)
             } catch {
                 Issue.record("\(error)\n\(try await host.journal())\n\(try await host.machines())")
             }
@@ -79,16 +79,25 @@ struct LongKVMTests {
         #expect(spent.count > 3 && spent[3] > spent[0] + spent[2])
     }
 
-    /// Four volumes are on PCI. The root and tools disks, the interface, the channel and the entropy source are the
-    /// other five of 24 virtio-mmio devices.
+    /// Four volumes are on PCI. The 24 virtio-mmio devices are the other eight, eight shares, four interfaces, the root
+    /// and tools disks, the channel and the entropy source.
     private func devices(_ host: PackagedHost) async throws {
-        let names = (1...23).map { "v\($0)" }
-        try await run(host, names.map { "covey volume create \($0) --size 16M --raw" }.joined(separator: " && "))
-        let options = names.map { "--volume \($0):/dev/\($0)" }.joined(separator: " ")
-        #expect(try await !create(host, "many", "--nested " + options))
+        let (volumes, shares, networks) = (1...12, 1...8, 1...4)
+        let setup =
+            volumes.map { "covey volume create v\($0) --size 16M --raw" } + shares.map { "mkdir -p /srv/s\($0)" }
+            + networks.map { "covey network create n\($0) --block 10.201.\($0).0/24" }
+        try await run(host, setup.joined(separator: " && "))
+        let options =
+            volumes.map { "--volume v\($0):/dev/v\($0)" } + shares.map { "--share /srv/s\($0):/s\($0)" }
+            + networks.map { "--network n\($0)" }
+        #expect(try await !create(host, "many", "--nested " + options.joined(separator: " ")))
         #expect(try await seesVirtualization(host, "many"))
-        let script = "for disk in /dev/v[0-9]*; do echo x | dd of=$disk conv=fsync 2>/dev/null && echo $disk; done"
-        #expect(try await run(host, "covey exec many -- sh -c '\(script)'").lines.count == names.count)
         #expect(try await run(host, "covey exec many -- ls /sys/bus/virtio/devices").lines.count == 28)
+        let write =
+            "for f in /dev/v[0-9]* /s[0-9]/.; do [ -d $f ] && f=$f/f; echo x | dd of=$f conv=fsync && echo $f; done"
+        #expect(try await run(host, "covey exec many -- sh -c '\(write)'").lines.count == volumes.count + shares.count)
+        let probes = networks.map { "arping -f -w 60 -I eth\($0 - 1) 10.201.\($0).1" }
+        try await run(host, "covey exec many -- sh -c '\(probes.joined(separator: " && "))'")
+        try await run(host, "covey vm rm -f many")
     }
 }
