@@ -288,14 +288,14 @@ import Testing
         try await Rig.with { rig in
             try rig.start()
             let id = try await running(rig)
-            try writeFileAtomically(rig.layout.disk(id), [UInt8](repeating: 1, count: 2 << 20))
+            try writeFileAtomically(rig.layout.disk(id), [UInt8](repeating: 1, count: 512 << 10))
             let used = try await rig.repositories.tenants.get(.standard).status.usage[.storage] ?? 0
-            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 1 << 20 }
+            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 256 << 10 }
             let refusal = try await rig.wait(try await take(rig, id, "large")).status.error
             #expect(refusal?.code == .exhausted && refusal?.message.contains("storage quota") == true)
             #expect(try await rig.repositories.snapshots.list().items.isEmpty && rig.layers().isEmpty)
             try await expectSource(rig, id)
-            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 3 << 20 }
+            try await rig.repositories.tenants.setQuota(of: .standard) { $0[.storage] = used + 768 << 10 }
             #expect(try await rig.wait(try await take(rig, id, "fits")).status.state == .succeeded)
         }
     }
