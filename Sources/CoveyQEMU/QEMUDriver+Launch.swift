@@ -27,6 +27,9 @@ extension QEMUDriver {
 
     /// The virtio-mmio places of `microvm` with two interrupt controllers. Source: QEMU, hw/i386/microvm.c.
     static let mostDevices = 24
+    /// The last place has pin 0, which QEMU's IOAPIC redirects to pin 2, so its device gets no interrupts.
+    /// Source: QEMU, hw/intc/ioapic.c (`ioapic_set_irq`).
+    static let mostWorkingDevices = mostDevices - 1
 
     /// What a plan must not ask. Errors: ``ErrorCode/invalid``.
     static func check(_ plan: LaunchPlan) throws(CoveyError) {
@@ -41,9 +44,11 @@ extension QEMUDriver {
                 .invalid, "\(plan.memory) of memory is not supported", remedy: "use whole MiB, at least 32M")
         }
         let devices = QEMUCommandLine.neededDevices(plan)
-        guard devices <= mostDevices else {
+        // A guest that an older release booted keeps its devices.
+        let limit = plan.state == nil && !plan.awaitsMigration ? mostWorkingDevices : mostDevices
+        guard devices <= limit else {
             throw CoveyError(
-                .invalid, "vm \(plan.name) has \(devices) devices, but QEMU's microvm supports \(mostDevices)",
+                .invalid, "vm \(plan.name) has \(devices) devices, but QEMU's microvm supports \(limit)",
                 remedy: "give it fewer volumes, networks or shared directories")
         }
         guard plan.user != 0 else { throw CoveyError(.invalid, "a VMM must not run as root") }

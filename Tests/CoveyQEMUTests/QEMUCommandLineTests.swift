@@ -90,8 +90,20 @@ struct QEMUCommandLineTests {
         while QEMUCommandLine.neededDevices(plan) < QEMUDriver.mostDevices {
             plan.disks.append(DiskPlan(path: "/v/data", format: .raw, readOnly: true, serial: "covey-vol"))
         }
-        try QEMUDriver.check(plan)
         #expect(!Self.line(plan).arguments.contains { $0.contains("balloon") })
+    }
+
+    @Test("a boot is refused the place without interrupts, and a migrated guest keeps it")
+    func deviceLimit() throws {
+        var plan = try Self.plan()
+        let disk = DiskPlan(path: "/v/data", format: .raw, readOnly: true, serial: "covey-vol")
+        while QEMUCommandLine.neededDevices(plan) < 23 { plan.disks.append(disk) }
+        try QEMUDriver.check(plan)
+        plan.disks.append(disk)
+        let refusal = #expect(throws: CoveyError.self) { try QEMUDriver.check(plan) }
+        #expect(refusal?.message.hasSuffix("has 24 devices, but QEMU's microvm supports 23") == true)
+        plan.awaitsMigration = true
+        try QEMUDriver.check(plan)
     }
 
     @Test("a block device is opened as one, and a disk that may only be read is read-only in QEMU itself")
@@ -130,10 +142,6 @@ struct QEMUCommandLineTests {
             devices.filter { $0.hasPrefix("virtio-blk-device") } == before.filter { $0.hasPrefix("virtio-blk-device") })
         try QEMUDriver.check(plan)
         plan.disks[2].slot = 2
-        #expect(throws: CoveyError.self) { try QEMUDriver.check(plan) }
-        plan.disks = Array(repeating: plan.disks[0], count: 22)
-        try QEMUDriver.check(plan)
-        plan.disks.append(plan.disks[0])
         #expect(throws: CoveyError.self) { try QEMUDriver.check(plan) }
     }
 
