@@ -30,13 +30,14 @@ import Testing
         }
     }
 
-    /// The rate of a transfer of three seconds' worth, as a part of the limit: after the first burst has passed.
+    /// The rate of a transfer, as a fraction of the limit. It is timed from the request, so a slow reader only lowers it.
     private func measured(from namespace: NetworkNamespace, _ address: String, _ limit: Int64) async throws -> Double {
         let client = try await Client.connect(from: namespace, address, 80)
+        let start = ContinuousClock.now
         try await client.tell("give \(limit * 4)")
-        _ = try await client.drain(Int(limit))
-        let (bytes, time) = try await client.drain(Int(limit * 3 - limit / 4))
-        return Double(bytes) / (time / .seconds(1)) / Double(limit)
+        let (bytes, _) = try await client.drain(Int(limit * 4 - limit / 4))
+        // The firewall's token bucket starts with one second's worth.
+        return Double(bytes - Int(limit)) / ((ContinuousClock.now - start) / .seconds(1)) / Double(limit)
     }
 
     @Test("A limit is changed and taken away while the machine runs") func changed() async throws {
