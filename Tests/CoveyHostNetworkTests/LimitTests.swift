@@ -24,20 +24,22 @@ import Testing
                 #expect(rate < 1.2, "receives at \(rate) of its limit")
             }
             try await withServer(in: sender.namespace, 80) { _ in
-                let rate = try await measured(from: host.namespace, "10.1.0.3", rate)
+                // The firewall's token bucket starts with one second's worth.
+                let rate = try await measured(from: host.namespace, "10.1.0.3", rate, burst: rate)
                 #expect(rate < 1.2, "sends at \(rate) of its limit")
             }
         }
     }
 
     /// The rate of a transfer, as a fraction of the limit. It is timed from the request, so a slow reader only lowers it.
-    private func measured(from namespace: NetworkNamespace, _ address: String, _ limit: Int64) async throws -> Double {
+    private func measured(from namespace: NetworkNamespace, _ address: String, _ limit: Int64, burst: Int64 = 0)
+        async throws -> Double
+    {
         let client = try await Client.connect(from: namespace, address, 80)
         let start = ContinuousClock.now
         try await client.tell("give \(limit * 4)")
         let (bytes, _) = try await client.drain(Int(limit * 4 - limit / 4))
-        // The firewall's token bucket starts with one second's worth.
-        return Double(bytes - Int(limit)) / ((ContinuousClock.now - start) / .seconds(1)) / Double(limit)
+        return Double(bytes - Int(burst)) / ((ContinuousClock.now - start) / .seconds(1)) / Double(limit)
     }
 
     @Test("A limit is changed and taken away while the machine runs") func changed() async throws {
