@@ -10,7 +10,13 @@ struct FailoverDemands {
     func demand(
         of machine: VirtualMachine, after mark: Fencing.Mark, in view: ClusterView
     ) async throws -> (demand: Demand, view: ClusterView) {
-        let replica = try replica(of: machine)
+        if let obstacle = machine.failoverObstacle(at: repositories.now()) {
+            guard obstacle.canBeOverridden else { throw CoveyError(.conflict, obstacle.message) }
+            guard mark.isConfirmed else {
+                throw CoveyError(.conflict, "\(obstacle.message); covey node rm --force accepts the loss")
+            }
+        }
+        let replica = machine.replica?.node
         if replica == nil, !mark.isConfirmed { try await checkArtifacts(of: machine, in: view) }
         return try await repositories.moves.demand(of: machine, for: replica, in: view)
     }
@@ -33,15 +39,6 @@ struct FailoverDemands {
             }
         }
         return (demands, view)
-    }
-
-    /// The node that must get a VM because it has its data; nil if the VM starts from its image.
-    private func replica(of machine: VirtualMachine) throws -> NodeID? {
-        guard machine.spec.replicationInterval != nil else { return nil }
-        guard let replica = machine.status.replica, Set(machine.spec.volumeIDs).isSubset(of: replica.volumes) else {
-            throw CoveyError(.conflict, "it has no complete replica yet")
-        }
-        return replica.node
     }
 
     /// Errors: ``ErrorCode/conflict`` if the VM's image or kernel can be neither fetched nor rebuilt.

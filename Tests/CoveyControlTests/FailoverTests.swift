@@ -171,7 +171,7 @@ private struct Fixture {
         try await nodes.require(.failover)
         let members = try await nodes.list().items
         let refusal = #expect(throws: CoveyError.self) { try ClusterFeature.admit(old, to: members) }
-        #expect(refusal?.message.hasSuffix("ca-rotation, failover, live-migration, quotas, access, tasks") == true)
+        #expect(refusal?.message.contains("ca-rotation, failover, live-migration, quotas, access, tasks") == true)
     }
 
     @Test("a replicated VM goes to its replica's node; without a replica, or against a required rule, it waits")

@@ -29,6 +29,9 @@ extension Covey_V1_ReplicaStatus {
         takenAt = Google_Protobuf_Timestamp(model.takenAt)
         volumes = model.volumes.map(\.description)
         transferredBytes = model.transferred.bytes
+        if let id = model.copy { copy = id }
+        if let run = model.afterRun { afterRun = run }
+        outdated = model.outdated
     }
 }
 
@@ -39,7 +42,9 @@ extension ReplicaStatus {
             node: try NodeID(wire: message.node, "replica.node"), takenAt: try Timestamp(message.takenAt),
             volumes: try message.volumes.converted { id throws(CoveyError) in try VolumeID(wire: id, "replica.volumes")
             },
-            transferred: ByteCount(message.transferredBytes))
+            transferred: ByteCount(message.transferredBytes), copy: message.hasCopy ? message.copy : nil,
+            afterRun: message.hasAfterRun ? message.afterRun : nil)
+        outdated = message.outdated
     }
 }
 

@@ -281,6 +281,10 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         }
         if let startAtBoot = model.life.startAtBoot { self.startAtBoot = startAtBoot }
         onHostShutdown = model.life.onHostShutdown.wire
+        let availability = model.life.availability
+        onPartition = availability.onPartition.wire
+        if let interval = availability.replicate { replicate = .init(milliseconds: interval.wholeMilliseconds) }
+        if let limit = availability.maxReplicaAge { maxReplicaAge = .init(milliseconds: limit.wholeMilliseconds) }
     }
 }
 
@@ -337,6 +341,13 @@ extension MachineLifeChange {
         }
         if message.hasStartAtBoot { startAtBoot = message.startAtBoot }
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
+        availability.onPartition = try PartitionPolicy.optional(message.onPartition, "on_partition")
+        if message.hasReplicate {
+            availability.replicate = .milliseconds(try message.replicate.milliseconds("replicate"))
+        }
+        if message.hasMaxReplicaAge {
+            availability.maxReplicaAge = .milliseconds(try message.maxReplicaAge.milliseconds("max_replica_age"))
+        }
         try check()
     }
 }

@@ -28,6 +28,7 @@ extension Covey_V1_Placement {
         preemptible = model.preemptible
         onPartition = model.onPartition.wire
         if let interval = model.replicateMilliseconds { replicateMilliseconds = interval }
+        if let limit = model.maxReplicaAgeMilliseconds { maxReplicaAgeMilliseconds = limit }
     }
 }
 
@@ -51,6 +52,7 @@ extension Placement {
         preemptible = message.preemptible
         onPartition = try PartitionPolicy.optional(message.onPartition, "placement.on_partition")
         if message.hasReplicateMilliseconds { replicateMilliseconds = message.replicateMilliseconds }
+        if message.hasMaxReplicaAgeMilliseconds { maxReplicaAgeMilliseconds = message.maxReplicaAgeMilliseconds }
     }
 }
 

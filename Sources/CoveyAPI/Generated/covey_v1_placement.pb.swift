@@ -235,6 +235,16 @@ package nonisolated struct Covey_V1_Placement: Sendable {
   /// Clears the value of `replicateMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearReplicateMilliseconds() {self._replicateMilliseconds = nil}
 
+  /// The age of its replica beyond which it waits for a lost node. Unset is any.
+  package var maxReplicaAgeMilliseconds: Int64 {
+    get {_maxReplicaAgeMilliseconds ?? 0}
+    set {_maxReplicaAgeMilliseconds = newValue}
+  }
+  /// Returns true if `maxReplicaAgeMilliseconds` has been explicitly set.
+  package var hasMaxReplicaAgeMilliseconds: Bool {self._maxReplicaAgeMilliseconds != nil}
+  /// Clears the value of `maxReplicaAgeMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearMaxReplicaAgeMilliseconds() {self._maxReplicaAgeMilliseconds = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -243,6 +253,7 @@ package nonisolated struct Covey_V1_Placement: Sendable {
   fileprivate var _nodeID: String? = nil
   fileprivate var _priority: Int64? = nil
   fileprivate var _replicateMilliseconds: Int64? = nil
+  fileprivate var _maxReplicaAgeMilliseconds: Int64? = nil
 }
 
 /// The newest complete copy of a VM's disks on another node.
@@ -268,11 +279,36 @@ package nonisolated struct Covey_V1_ReplicaStatus: Sendable {
   /// The data that its last update transferred.
   package var transferredBytes: Int64 = 0
 
+  /// The ID of the copy on its node.
+  package var copy: String {
+    get {_copy ?? String()}
+    set {_copy = newValue}
+  }
+  /// Returns true if `copy` has been explicitly set.
+  package var hasCopy: Bool {self._copy != nil}
+  /// Clears the value of `copy`. Subsequent reads from it will return its default value.
+  package mutating func clearCopy() {self._copy = nil}
+
+  /// The run after whose end it was taken. Unset if the VM was running.
+  package var afterRun: Int64 {
+    get {_afterRun ?? 0}
+    set {_afterRun = newValue}
+  }
+  /// Returns true if `afterRun` has been explicitly set.
+  package var hasAfterRun: Bool {self._afterRun != nil}
+  /// Clears the value of `afterRun`. Subsequent reads from it will return its default value.
+  package mutating func clearAfterRun() {self._afterRun = nil}
+
+  /// Whether the VM has been stopped, or its disks changed without a run, since it was taken.
+  package var outdated: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _copy: String? = nil
+  fileprivate var _afterRun: Int64? = nil
 }
 
 /// Whether a node can take a VM.
@@ -322,7 +358,7 @@ nonisolated extension Covey_V1_PlacementStrategy: SwiftProtobuf._ProtoNameProvid
 
 nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Placement"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}node_id\0\u{3}node_labels\0\u{1}tolerations\0\u{1}strategy\0\u{1}spread\0\u{1}colocate\0\u{1}priority\0\u{1}preemptible\0\u{3}on_partition\0\u{3}replicate_milliseconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}node_id\0\u{3}node_labels\0\u{1}tolerations\0\u{1}strategy\0\u{1}spread\0\u{1}colocate\0\u{1}priority\0\u{1}preemptible\0\u{3}on_partition\0\u{3}replicate_milliseconds\0\u{3}max_replica_age_milliseconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -341,6 +377,7 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
       case 9: try { try decoder.decodeSingularBoolField(value: &self.preemptible) }()
       case 10: try { try decoder.decodeSingularEnumField(value: &self.onPartition) }()
       case 11: try { try decoder.decodeSingularInt64Field(value: &self._replicateMilliseconds) }()
+      case 12: try { try decoder.decodeSingularInt64Field(value: &self._maxReplicaAgeMilliseconds) }()
       default: break
       }
     }
@@ -384,6 +421,9 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
     try { if let v = self._replicateMilliseconds {
       try visitor.visitSingularInt64Field(value: v, fieldNumber: 11)
     } }()
+    try { if let v = self._maxReplicaAgeMilliseconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 12)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -399,6 +439,7 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.preemptible != rhs.preemptible {return false}
     if lhs.onPartition != rhs.onPartition {return false}
     if lhs._replicateMilliseconds != rhs._replicateMilliseconds {return false}
+    if lhs._maxReplicaAgeMilliseconds != rhs._maxReplicaAgeMilliseconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -406,7 +447,7 @@ nonisolated extension Covey_V1_Placement: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReplicaStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}volumes\0\u{3}transferred_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}node\0\u{3}taken_at\0\u{1}volumes\0\u{3}transferred_bytes\0\u{1}copy\0\u{3}after_run\0\u{1}outdated\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -418,6 +459,9 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
       case 2: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
       case 3: try { try decoder.decodeRepeatedStringField(value: &self.volumes) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.transferredBytes) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self._copy) }()
+      case 6: try { try decoder.decodeSingularInt64Field(value: &self._afterRun) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.outdated) }()
       default: break
       }
     }
@@ -440,6 +484,15 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
     if self.transferredBytes != 0 {
       try visitor.visitSingularInt64Field(value: self.transferredBytes, fieldNumber: 4)
     }
+    try { if let v = self._copy {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._afterRun {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 6)
+    } }()
+    if self.outdated != false {
+      try visitor.visitSingularBoolField(value: self.outdated, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -448,6 +501,9 @@ nonisolated extension Covey_V1_ReplicaStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs._takenAt != rhs._takenAt {return false}
     if lhs.volumes != rhs.volumes {return false}
     if lhs.transferredBytes != rhs.transferredBytes {return false}
+    if lhs._copy != rhs._copy {return false}
+    if lhs._afterRun != rhs._afterRun {return false}
+    if lhs.outdated != rhs.outdated {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -131,11 +131,33 @@ package nonisolated struct Covey_V1_ShutdownResponse: Sendable {
 
   package var phase: Covey_V1_MachinePhase = .unspecified
 
+  /// The name of the node that the VM was migrated to.
+  package var node: String {
+    get {_node ?? String()}
+    set {_node = newValue}
+  }
+  /// Returns true if `node` has been explicitly set.
+  package var hasNode: Bool {self._node != nil}
+  /// Clears the value of `node`. Subsequent reads from it will return its default value.
+  package mutating func clearNode() {self._node = nil}
+
+  /// What an operator should know about the VM while the host is off.
+  package var warning: String {
+    get {_warning ?? String()}
+    set {_warning = newValue}
+  }
+  /// Returns true if `warning` has been explicitly set.
+  package var hasWarning: Bool {self._warning != nil}
+  /// Clears the value of `warning`. Subsequent reads from it will return its default value.
+  package mutating func clearWarning() {self._warning = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _machine: Covey_V1_ResourceReference? = nil
+  fileprivate var _node: String? = nil
+  fileprivate var _warning: String? = nil
 }
 
 package nonisolated struct Covey_V1_BackupRequest: Sendable {
@@ -277,7 +299,7 @@ nonisolated extension Covey_V1_ShutdownRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Covey_V1_ShutdownResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ShutdownResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machine\0\u{1}done\0\u{1}phase\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machine\0\u{1}done\0\u{1}phase\0\u{1}node\0\u{1}warning\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -288,6 +310,8 @@ nonisolated extension Covey_V1_ShutdownResponse: SwiftProtobuf.Message, SwiftPro
       case 1: try { try decoder.decodeSingularMessageField(value: &self._machine) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.done) }()
       case 3: try { try decoder.decodeSingularEnumField(value: &self.phase) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._node) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self._warning) }()
       default: break
       }
     }
@@ -307,6 +331,12 @@ nonisolated extension Covey_V1_ShutdownResponse: SwiftProtobuf.Message, SwiftPro
     if self.phase != .unspecified {
       try visitor.visitSingularEnumField(value: self.phase, fieldNumber: 3)
     }
+    try { if let v = self._node {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._warning {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -314,6 +344,8 @@ nonisolated extension Covey_V1_ShutdownResponse: SwiftProtobuf.Message, SwiftPro
     if lhs._machine != rhs._machine {return false}
     if lhs.done != rhs.done {return false}
     if lhs.phase != rhs.phase {return false}
+    if lhs._node != rhs._node {return false}
+    if lhs._warning != rhs._warning {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -3582,6 +3582,32 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._onHostShutdown = newValue}
   }
 
+  /// Keep also ends the VM's replication.
+  package var onPartition: Covey_V1_PartitionPolicy {
+    get {_storage._onPartition}
+    set {_uniqueStorage()._onPartition = newValue}
+  }
+
+  /// 0 ends the replication; unset leaves it unchanged.
+  package var replicate: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._replicate ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._replicate = newValue}
+  }
+  /// Returns true if `replicate` has been explicitly set.
+  package var hasReplicate: Bool {_storage._replicate != nil}
+  /// Clears the value of `replicate`. Subsequent reads from it will return its default value.
+  package mutating func clearReplicate() {_uniqueStorage()._replicate = nil}
+
+  /// 0 removes the limit; unset leaves it unchanged.
+  package var maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_storage._maxReplicaAge ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._maxReplicaAge = newValue}
+  }
+  /// Returns true if `maxReplicaAge` has been explicitly set.
+  package var hasMaxReplicaAge: Bool {_storage._maxReplicaAge != nil}
+  /// Clears the value of `maxReplicaAge`. Subsequent reads from it will return its default value.
+  package mutating func clearMaxReplicaAge() {_uniqueStorage()._maxReplicaAge = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -7941,7 +7967,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{2}Z\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{2}Z\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -7973,6 +7999,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _idleStop: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _startAtBoot: Bool? = nil
     var _onHostShutdown: Covey_V1_HostShutdownAction = .unspecified
+    var _onPartition: Covey_V1_PartitionPolicy = .unspecified
+    var _replicate: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8012,6 +8041,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _idleStop = source._idleStop
       _startAtBoot = source._startAtBoot
       _onHostShutdown = source._onHostShutdown
+      _onPartition = source._onPartition
+      _replicate = source._replicate
+      _maxReplicaAge = source._maxReplicaAge
     }
   }
 
@@ -8059,6 +8091,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 122: try { try decoder.decodeSingularMessageField(value: &_storage._idleStop) }()
         case 123: try { try decoder.decodeSingularBoolField(value: &_storage._startAtBoot) }()
         case 124: try { try decoder.decodeSingularEnumField(value: &_storage._onHostShutdown) }()
+        case 140: try { try decoder.decodeSingularEnumField(value: &_storage._onPartition) }()
+        case 141: try { try decoder.decodeSingularMessageField(value: &_storage._replicate) }()
+        case 142: try { try decoder.decodeSingularMessageField(value: &_storage._maxReplicaAge) }()
         default: break
         }
       }
@@ -8158,6 +8193,15 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._onHostShutdown != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._onHostShutdown, fieldNumber: 124)
       }
+      if _storage._onPartition != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onPartition, fieldNumber: 140)
+      }
+      try { if let v = _storage._replicate {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 141)
+      } }()
+      try { if let v = _storage._maxReplicaAge {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 142)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -8196,6 +8240,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._idleStop != rhs_storage._idleStop {return false}
         if _storage._startAtBoot != rhs_storage._startAtBoot {return false}
         if _storage._onHostShutdown != rhs_storage._onHostShutdown {return false}
+        if _storage._onPartition != rhs_storage._onPartition {return false}
+        if _storage._replicate != rhs_storage._replicate {return false}
+        if _storage._maxReplicaAge != rhs_storage._maxReplicaAge {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -10,6 +10,8 @@ package struct MachineLifeChange: Hashable, Sendable {
     package var startAtBoot: Bool?
     /// What happens when its host goes down.
     package var onHostShutdown: HostShutdownAction?
+    /// How it fails over.
+    package var availability = AvailabilityChange()
 
     /// A change of nothing.
     package init() {}
@@ -47,6 +49,8 @@ package struct MachineLifeChange: Hashable, Sendable {
         }
         if let startAtBoot { spec.startAtBoot = startAtBoot }
         if let onHostShutdown { spec.onHostShutdown = onHostShutdown }
+        availability.apply(to: &spec)
+        if !availability.isEmpty { try spec.checkAvailability() }
     }
 }
 
@@ -59,6 +63,7 @@ extension MachineLifeChange: CustomStringConvertible {
         if let idleStop { parts.append("idle stop \(idleStop)") }
         if let startAtBoot { parts.append("start at boot \(startAtBoot)") }
         if let onHostShutdown { parts.append("on host shutdown \(onHostShutdown.rawValue)") }
+        if !availability.isEmpty { parts.append("availability \(availability)") }
         return parts.joined(separator: ", ")
     }
 }

@@ -7,6 +7,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case quotas
     case access
     case tasks
+    /// Changing the failover options of an existing VM, and limiting the age of a replica.
+    case failoverOptions = "failover-options"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

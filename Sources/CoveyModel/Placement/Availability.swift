@@ -8,13 +8,24 @@ package struct ReplicaStatus: Hashable, Codable, Sendable {
     package var volumes: [VolumeID]
     /// The data that its last update transferred.
     package var transferred: ByteCount
+    /// The id of the copy on its node; nil if an older version sent it.
+    package var copy: String?
+    /// The run after whose end it was taken; nil if the VM was running.
+    package var afterRun: Int64?
+    /// Whether the VM has been stopped, or its disks have been changed without a run, since it was taken.
+    @FalseWhenAbsent package var outdated = false
 
     /// Describes a replica.
-    package init(node: NodeID, takenAt: Timestamp, volumes: [VolumeID], transferred: ByteCount) {
+    package init(
+        node: NodeID, takenAt: Timestamp, volumes: [VolumeID], transferred: ByteCount, copy: String? = nil,
+        afterRun: Int64? = nil
+    ) {
         self.node = node
         self.takenAt = takenAt
         self.volumes = volumes
         self.transferred = transferred
+        self.copy = copy
+        self.afterRun = afterRun
     }
 }
 
@@ -41,8 +52,10 @@ extension Condition {
     package static let fenced = "Fenceable"
     /// True while an HA VM of a lost node cannot be moved.
     package static let failoverBlocked = "FailoverBlocked"
-    /// Whether the last attempt to update a VM's replica succeeded.
+    /// Whether a failover would start the VM from its replica now, and the replica is being updated.
     package static let replicated = "Replicated"
+    /// False while no other node is prepared for an HA VM that is not replicated.
+    package static let standby = "Standby"
     /// True once an unhealthy VM is no longer restarted.
     package static let gaveUp = "RestartsExhausted"
     /// False while a node takes no new VMs because of its own state.
@@ -55,6 +68,9 @@ extension MachineSpec {
 
     /// How often its disks are copied to another node.
     package var replicationInterval: Duration? { placement?.replicateMilliseconds.map { .milliseconds($0) } }
+
+    /// The age of its replica beyond which it does not fail over; nil is any.
+    package var maxReplicaAge: Duration? { placement?.maxReplicaAgeMilliseconds.map { .milliseconds($0) } }
 
     /// The volumes that move with it.
     package var volumeIDs: [VolumeID] { volumes.compactMap(\.volumeID) }
@@ -72,7 +88,23 @@ extension MachineSpec {
                 throw CoveyError(.invalid, "only the qemu driver can replicate disks", remedy: "omit --driver")
             }
         }
+        if let limit = maxReplicaAge {
+            guard let interval = replicationInterval else {
+                throw CoveyError(
+                    .invalid, "--max-replica-age needs a replica", remedy: "add --replicate 1m, or omit the limit")
+            }
+            // A replica also ages while a round is sent, and while the cluster waits for a silent node.
+            let least = interval + .seconds(60)
+            guard (least...(.seconds(30 * 86400))).contains(limit) else {
+                throw CoveyError(
+                    .invalid, "--max-replica-age \(limit.text) is out of range",
+                    remedy: "use \(least.text) (a minute more than --replicate) to 30d")
+            }
+        }
         guard isHighlyAvailable else { return }
+        guard task == nil, pool == nil else {
+            throw CoveyError(.invalid, "the VM of a task or a pool cannot fail over", remedy: "omit --ha")
+        }
         guard shares.isEmpty else {
             throw CoveyError(
                 .invalid, "a VM that shares a host directory cannot fail over",
@@ -86,7 +118,7 @@ extension MachineSpec {
         if let volume = volumes.first?.volume, replicationInterval == nil {
             throw CoveyError(
                 .invalid, "volume \(volume) would not be available after a failover",
-                remedy: "create the VM with --replicate 1m, or without --ha")
+                remedy: "use --ha together with --replicate 1m, or neither")
         }
     }
 }

@@ -27,6 +27,8 @@ package struct Placement: Hashable, Codable, Sendable {
     package var onPartition: PartitionPolicy?
     /// How often its disks are copied to another node; nil is never.
     package var replicateMilliseconds: Int64?
+    /// The age of its replica beyond which it does not fail over; nil is any.
+    package var maxReplicaAgeMilliseconds: Int64?
 
     /// The defaults.
     package init() {}

@@ -21,6 +21,7 @@ struct MachineRouting: Sendable {
         self.context = context
         isCluster = try await nodes.isCluster()
         if placement.onPartition == .stop { try await nodes.require(.failover) }
+        if placement.maxReplicaAgeMilliseconds != nil { try await nodes.require(.failoverOptions) }
         var named: NodeID?
         if let name = placement.node { named = try await nodes.get(named: name).metadata.id }
         if !request.shares.isEmpty, let name = placement.node, named != local {

@@ -31,6 +31,11 @@ package struct Moves: Sendable {
         try await movableVolumes(of: machine).map(\.resource)
     }
 
+    /// Errors: ``ErrorCode/conflict`` if one of a VM's volumes would keep it from failing over.
+    package func checkVolumes(forFailoverOf machine: VirtualMachine) async throws {
+        _ = try await movableVolumes(of: machine, mayGrow: true)
+    }
+
     /// The HA VMs that have to leave a lost node.
     ///
     /// - Parameter isConfirmed: Whether an operator says that the host is off, in which case stopped ones leave too.
@@ -86,7 +91,7 @@ package struct Moves: Sendable {
         guard loaded.resource == machine, let source = machine.status.node else { return false }
         var (status, draft) = (loaded.status, Draft())
         draft.compares.append(.modRevision(KeySpace.fenced(source), mark.revision))
-        let replica = status.replica
+        let replica = machine.replica
         (status.phase, status.pid, status.suspended, status.forking) = (.pending, nil, nil, nil)
         status.conditions = []
         if replica == nil { (status.hasFiles, status.needsIdentity) = (nil, false) }
@@ -95,13 +100,10 @@ package struct Moves: Sendable {
         }
         (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
         try await finishRuns(of: machine.metadata.id, on: source, &draft)
-        let attached = try await movableVolumes(of: machine)
+        let attached = try await movableVolumes(of: machine, mayGrow: true)
         let (from, to) = try await rebind(&loaded, &status, attached, to: target, hasCopy: replica != nil, &draft)
-        let data = replica.map { replica in
-            let age = Duration.seconds(max(core.now().since(replica.takenAt), .zero).components.seconds + 1)
-            return "its replica of \(replica.takenAt): up to \(age.text) of writes are lost"
-        }
-        let message = "failed over from node \(from) to node \(to), and starts from \(data ?? "its image")"
+        let message =
+            "failed over from node \(from) to node \(to), and starts from \(machine.failoverSource(at: core.now()))"
         try await table.tell([Happening(.failover, message)], loaded, &draft)
         return try await core.store.transact(draft.transaction).succeeded
     }
@@ -161,7 +163,7 @@ package struct Moves: Sendable {
                 volume.statusEntry, try Volume.statusFormat.encode(volume.status, over: volume.statusEntry.value))
         }
         (status.node, status.replica, status.standby, status.diskLayers) = (target, nil, nil, nil)
-        for type in [Condition.scheduled, Condition.replicated] { status.conditions.clear(type) }
+        for type in [Condition.scheduled, Condition.replicated, Condition.standby] { status.conditions.clear(type) }
         if incoming == nil {
             status.bootID = nil
             status.conditions.clear(Condition.fenced)
@@ -171,7 +173,8 @@ package struct Moves: Sendable {
         return (try await nodes.name(of: source), name)
     }
 
-    func movableVolumes(of machine: VirtualMachine) async throws -> [Loaded<Volume>] {
+    /// - Parameter mayGrow: Whether a resize may be unfinished. The VM's next start completes it.
+    func movableVolumes(of machine: VirtualMachine, mayGrow: Bool = false) async throws -> [Loaded<Volume>] {
         var found: [Loaded<Volume>] = []
         for id in machine.spec.volumeIDs {
             let volume = try await ResourceTable<Volume>(core: core).load(id)
@@ -181,7 +184,7 @@ package struct Moves: Sendable {
                     .conflict, "vm \(machine.metadata.name) cannot move: vm \(other.name) uses volume \(name) too",
                     remedy: "detach it from one of them", resource: ResourceReference("volume", name))
             }
-            guard volume.status.state == .ready, volume.status.size ?? spec.size >= spec.size else {
+            guard volume.status.state == .ready, mayGrow || volume.status.size ?? spec.size >= spec.size else {
                 throw CoveyError(
                     .conflict, "vm \(machine.metadata.name) cannot move: volume \(name) is being created or resized",
                     remedy: "try again when that has finished", resource: ResourceReference("volume", name))

@@ -2,6 +2,7 @@ extension MachineField {
     /// Where the VM may run.
     static let placement: [MachineField] = [
         node, nodeLabels, tolerations, strategy, spread, colocate, priority, preemptible, onPartition, replicate,
+        maxReplicaAge,
     ]
 
     package static let node = MachineField(
@@ -50,11 +51,20 @@ extension MachineField {
         "onPartition", flag: "on-partition", Codecs.choice(PartitionPolicy.self), example: "stop",
         about: "If the VM's node is cut off: keep it running (the default), or stop it and restart it on another node.",
         standard: .text(PartitionPolicy.keep.rawValue),
-        read: { $0.spec.placement?.onPartition ?? .keep }, create: { $0.placement.onPartition = $1 })
+        read: { $0.spec.placement?.onPartition ?? .keep }, create: { $0.placement.onPartition = $1 },
+        update: { $0.life.availability.onPartition = $1.new })
 
     package static let replicate = MachineField(
         "replicate", flag: "replicate", Codecs.duration.orNone, example: "1m",
         about: "Copy changes of the disk and volumes to another node this often, for a failover.",
         standard: .text("none"),
-        read: { $0.spec.replicationInterval }, create: { $0.placement.replicateMilliseconds = $1?.wholeMilliseconds })
+        read: { $0.spec.replicationInterval }, create: { $0.placement.replicateMilliseconds = $1?.wholeMilliseconds },
+        update: { $0.life.availability.replicate = $1.new ?? .zero })
+
+    package static let maxReplicaAge = MachineField(
+        "maxReplicaAge", flag: "max-replica-age", Codecs.duration.orNone, example: "10m",
+        about: "Wait for a lost node instead of failing over to a replica older than this (default: none).",
+        standard: .text("none"),
+        read: { $0.spec.maxReplicaAge }, create: { $0.placement.maxReplicaAgeMilliseconds = $1?.wholeMilliseconds },
+        update: { $0.life.availability.maxReplicaAge = $1.new ?? .zero })
 }

@@ -56,6 +56,7 @@ package enum RunMethod: Sendable, CaseIterable {
             ("options for host reboots", { ($0.startAtBoot, $0.onHostShutdown) = (false, nil) }),
             ("a VM that is protected or not started", { ($0.protected, $0.noStart) = (false, false) }),
             ("a failover policy", { ($0.placement.onPartition, $0.placement.replicateMilliseconds) = (nil, nil) }),
+            ("a limit on a replica's age", { $0.placement.maxReplicaAgeMilliseconds = nil }),
         ]
         let remedy = "omit it: each attempt has a VM of its own, and a lost one is retried"
         guard request.program?.terminal != true, request.program?.standardInput != true else {

@@ -199,6 +199,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Flag(.startAtBoot) var startAtBoot: Bool?
     @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
     @OptionGroup var health: HealthOptions
+    @OptionGroup var availability: AvailabilityOptions
 
     /// The update request.
     func change() throws -> MachineChange {
@@ -223,6 +224,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         if let ttl { change.life.expiry = ttl.duration.map { .after($0) } ?? .never }
         if let idleStop { change.life.idleStop = idleStop.duration.map { .after($0) } ?? .never }
         change.life.startAtBoot = startAtBoot
+        change.life.availability = availability.change
         change.life.onHostShutdown = try onHostShutdown?.action
         return change
     }

@@ -33,6 +33,7 @@ struct PlacementOptions: ParsableArguments, Sendable {
     @Flag(name: .customLong("ha"), help: "Restart the VM on another node if its node is lost: --on-partition stop.")
     var isHighlyAvailable = false
     @Option(.replicate) var replicate: TimeOrNone?
+    @Option(.maxReplicaAge) var maxReplicaAge: TimeOrNone?
 
     /// Whether a failover would lose the VM's disk.
     var restartsFromImage: Bool { placement.onPartition == .stop && placement.replicateMilliseconds == nil }
@@ -45,7 +46,34 @@ struct PlacementOptions: ParsableArguments, Sendable {
         var placement = scheduling.placement
         placement.onPartition = isHighlyAvailable ? .stop : onPartition
         placement.replicateMilliseconds = replicate?.duration?.wholeMilliseconds
+        placement.maxReplicaAgeMilliseconds = maxReplicaAge?.duration?.wholeMilliseconds
         return placement
+    }
+}
+
+/// The failover options of `vm set`.
+struct AvailabilityOptions: ParsableArguments, Sendable {
+    @Option(.onPartition) var onPartition: PartitionPolicy?
+    @Flag(
+        name: .customLong("ha"), inversion: .prefixedNo,
+        help: "Restart the VM on another node if its node is lost. --no-ha also ends its replication.")
+    var isHighlyAvailable: Bool?
+    @Option(.replicate, note: "Use none to end that.") var replicate: TimeOrNone?
+    @Option(.maxReplicaAge) var maxReplicaAge: TimeOrNone?
+
+    private var implied: PartitionPolicy? { isHighlyAvailable.map { $0 ? .stop : .keep } }
+
+    func validate() throws {
+        guard let implied, let onPartition, implied != onPartition else { return }
+        throw ValidationError("--\(implied == .stop ? "" : "no-")ha contradicts --on-partition \(onPartition.rawValue)")
+    }
+
+    var change: AvailabilityChange {
+        var change = AvailabilityChange()
+        change.onPartition = implied ?? onPartition
+        change.replicate = replicate.map { $0.duration ?? .zero }
+        change.maxReplicaAge = maxReplicaAge.map { $0.duration ?? .zero }
+        return change
     }
 }
 

@@ -1,0 +1,85 @@
+/// Why a VM's data on the other nodes is not enough for a failover.
+package enum FailoverObstacle: Hashable, Sendable {
+    /// It has no replica, or one that lacks a volume.
+    case incomplete
+    /// Its replica lacks writes that were not lost in a crash.
+    case outdated
+    /// Its replica is older than ``MachineSpec/maxReplicaAge``.
+    case tooOld(limit: Duration)
+    /// It is not replicated, and its host was shut down in order with its only disk.
+    case shutDown
+
+    /// Whether an operator's confirmation that the host is lost lets the VM fail over all the same.
+    package var canBeOverridden: Bool { self != .incomplete }
+
+    /// For a condition.
+    package var reason: String {
+        switch self {
+        case .incomplete: "Incomplete"
+        case .outdated: "Outdated"
+        case .tooOld: "TooOld"
+        case .shutDown: "ShutDown"
+        }
+    }
+
+    /// For people.
+    package var message: String {
+        switch self {
+        case .incomplete: "it has no complete replica yet"
+        case .outdated: "its replica is from before it was stopped or its disks were changed"
+        case .tooOld(let limit): "its replica is more than \(limit.text) old"
+        case .shutDown: "its host was shut down, and has the only copy of its disk"
+        }
+    }
+}
+
+extension VirtualMachine {
+    /// The replica that a failover starts from.
+    package var replica: ReplicaStatus? { spec.replicationInterval == nil ? nil : status.replica }
+
+    /// Whether its replica was taken after its last run, and has every write.
+    package var hasFinalReplica: Bool {
+        guard let replica, !replica.outdated, !beginsAsCopy else { return false }
+        return replica.afterRun == status.runGeneration && Set(spec.volumeIDs).isSubset(of: replica.volumes)
+    }
+
+    /// The most time whose writes a failover loses; nil if there is no replica.
+    package func replicaLag(at now: Timestamp) -> Duration? {
+        guard let replica else { return nil }
+        if hasFinalReplica { return .zero }
+        // A VM writes nothing once it has ended, or has been found ready to fail over.
+        let blocked = status.conditions.first { $0.type == Condition.failoverBlocked }?.since
+        let ended = status.phase.holdsNothing && replica.afterRun != status.runGeneration ? status.endedAt : nil
+        return max([now, blocked ?? now, ended ?? now].min()?.since(replica.takenAt) ?? .zero, .zero)
+    }
+
+    /// What keeps this HA VM from failing over, apart from the state of the other nodes. Nothing else decides that.
+    package func failoverObstacle(at now: Timestamp) -> FailoverObstacle? {
+        guard spec.replicationInterval != nil else { return spec.hold == nil ? nil : .shutDown }
+        guard let replica, Set(spec.volumeIDs).isSubset(of: replica.volumes) else { return .incomplete }
+        if hasFinalReplica { return nil }
+        if replica.outdated || spec.hold != nil || spec.wanted == .stopped { return .outdated }
+        guard let limit = spec.maxReplicaAge, let lag = replicaLag(at: now), lag > limit else { return nil }
+        return .tooOld(limit: limit)
+    }
+
+    /// What a failover would start it from, and what that loses: `its replica of …: up to 42s of writes are lost`.
+    package func failoverSource(at now: Timestamp) -> String {
+        guard let replica, let lag = replicaLag(at: now) else { return "its image" }
+        let start = "its replica of \(replica.takenAt)"
+        if hasFinalReplica { return "\(start), which was taken after it had stopped: no writes are lost" }
+        if replica.afterRun == status.runGeneration { return "\(start): later changes of its disks are lost" }
+        return "\(start): up to \(Duration.seconds(lag.components.seconds + 1).text) of writes are lost"
+    }
+
+    /// Why this HA VM would not survive the loss of its node, by its conditions; nil if it would, or is not HA.
+    package var whyUnprotected: String? {
+        guard spec.isHighlyAvailable, !spec.deleting, status.node != nil else { return nil }
+        let type = spec.replicationInterval == nil ? Condition.standby : Condition.replicated
+        let found =
+            status.conditions.first { $0.type == Condition.failoverBlocked }
+            ?? status.conditions.first { $0.type == type && $0.state == .no }
+        return found?.message
+            ?? (spec.replicationInterval == nil && spec.hold != nil ? FailoverObstacle.shutDown.message : nil)
+    }
+}
