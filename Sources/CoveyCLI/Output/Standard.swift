@@ -4,6 +4,11 @@ internal import Glibc
 
 /// Standard output and error of this process.
 enum Standard {
+    /// Takes the text for a descriptor in its place, when a test runs a command in its own process.
+    struct Redirection: Sendable { let write: @Sendable (Int32, String) -> Void }
+
+    @TaskLocal static var redirection: Redirection?
+
     /// Writes data, with control characters escaped.
     static func output(_ text: String) { write(STDOUT_FILENO, TerminalText.lines(text)) }
 
@@ -20,6 +25,7 @@ enum Standard {
     static func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
 
     private static func write(_ descriptor: Int32, _ text: String) {
+        if let redirection { return redirection.write(descriptor, text) }
         do {
             try writeEverything(descriptor, Array(text.utf8))
         } catch {

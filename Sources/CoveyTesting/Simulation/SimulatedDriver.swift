@@ -32,6 +32,9 @@ package struct SimulatedDriver: PluggingVMMDriver {
         let number = try memory.map { try host.number(in: $0) } ?? state.flatMap { Int($0) }
         let kept = number.flatMap { host.kept($0) }
         if plan.state != nil && kept == nil { throw CoveyError(.corrupt, "no guest can go on with \(state ?? "")") }
+        // Some disks are only names.
+        var sizes: [String: Int64] = [:]
+        for disk in plan.disks { sizes[disk.serial] = try? SimulatedDisk.size(of: disk.path) }
         var taken = false
         var identity = ProcessIdentity(pid: 0, startTime: 0, bootID: host.bootID)
         host.change { state in
@@ -41,7 +44,7 @@ package struct SimulatedDriver: PluggingVMMDriver {
             identity.pid = state.pid
             identity.startTime = UInt64(state.pid)
             state.processes[plan.processName] = SimulatedHost.Process(
-                plan: plan, identity: identity, sharesMemory: plan.state?.template != nil,
+                plan: plan, identity: identity, openedSizes: sizes, sharesMemory: plan.state?.template != nil,
                 guest: kept ?? SimulatedGuest())
             if plan.awaitsMigration { return }
             state.ledger.append(.launched(plan.machine, plan.runGeneration))
@@ -206,11 +209,14 @@ package final class SimulatedVMM: TemplateVMM, MeasuredVMM, PluggingVMM {
 
     package func plug(_ disk: DiskPlan, into slot: Int, limit: TrafficLimit?) async throws {
         try host.check("plug")
+        let size = try? SimulatedDisk.size(of: disk.path)
         var isTaken = false
         host.change { state in
             let serial = state.processes[self.handle.processName]?.plugged[slot]?.serial
             isTaken = serial != nil && serial != disk.serial
-            if serial == nil { state.processes[self.handle.processName]?.plugged[slot] = disk }
+            guard serial == nil else { return }
+            state.processes[self.handle.processName]?.plugged[slot] = disk
+            state.processes[self.handle.processName]?.openedSizes[disk.serial] = size
         }
         if isTaken { throw CoveyError(.failure, "place \(slot) holds another disk") }
     }

@@ -58,20 +58,16 @@ struct SimulatedGuest: Sendable {
 extension SimulatedHost {
     /// Keeps a guest as it is. Returns its number; nil where there is none.
     func keep(_ name: String) -> Int? {
-        var number: Int?
-        change { state in
-            guard let guest = state.processes[name]?.guest else { return }
-            state.kept.append(guest)
-            number = state.kept.count - 1
+        guard let guest = processes[name]?.guest else { return nil }
+        return Self.keptGuests.withLock { guests in
+            guests.append(guest)
+            return guests.count - 1
         }
-        return number
     }
 
     /// A guest as it was kept.
     func kept(_ number: Int) -> SimulatedGuest? {
-        var guest: SimulatedGuest?
-        change { state in if state.kept.indices.contains(number) { guest = state.kept[number] } }
-        return guest
+        Self.keptGuests.withLock { $0.indices.contains(number) ? $0[number] : nil }
     }
 
     /// Ends a guest's program; the guest goes on until somebody has taken the end in.

@@ -19,6 +19,8 @@ package final class SimulatedHost: Sendable {
         package var frozen = false
         /// What disks have grown to, by their places.
         package var sizes: [Int: ByteCount] = [:]
+        /// The sizes of its disks' files when it opened them, by their serials.
+        var openedSizes: [String: Int64] = [:]
         /// What disks were limited to while it ran, by their places.
         package var limits: [Int: TrafficLimit] = [:]
         /// What was plugged in while it ran, and not unplugged, by the places.
@@ -58,8 +60,6 @@ package final class SimulatedHost: Sendable {
         var times: [String: Int] = [:]
         var observers: [UInt64: Observer] = [:]
         var nextObserver: UInt64 = 0
-        /// Guests that were written to files; a file holds the number of its guest.
-        var kept: [SimulatedGuest] = []
         /// Memory that is kept for templates, by the numbers of its guests.
         var memories: [TemplateID: Int] = [:]
         /// Copies of disks that wait; nil where none has to.
@@ -74,6 +74,9 @@ package final class SimulatedHost: Sendable {
         /// Resumes the waiter with an error.
         var cancel: @Sendable () -> Void
     }
+
+    /// Guests that were written to files, on any host. A file holds the number of its guest.
+    static let keptGuests = Mutex<[SimulatedGuest]>([])
 
     let state = Mutex(State())
     /// Hears what the guest of a process says by itself: its newest session.

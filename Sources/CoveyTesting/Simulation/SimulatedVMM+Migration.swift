@@ -3,29 +3,29 @@ internal import CoveySystem
 package import CoveyVMM
 internal import FoundationEssentials
 
-/// The guest's number and the first bytes of its disks travel in one message.
+/// The guest's number and its disks' first sectors travel in one message. The target reads the rest from the source's files.
 extension SimulatedVMM: MigratingVMM {
     private struct Message: Codable {
         let guest: Int?
-        let disks: [String: [UInt8]]
+        let disks: [String: SimulatedDisk]
     }
 
     private static let reactor = Result { try Reactor() }
 
-    private var paths: [String: String] {
-        (host.processes[handle.processName]?.plan.disks ?? []).filter { !$0.readOnly }.reduce(into: [:]) {
-            $0[$1.serial] = $1.path
-        }
-    }
+    private static let pool = BlockingPool("simulated")
 
-    package func writableDisks() throws -> [String: Int64] { try paths.mapValues { try FileFacts($0).size } }
+    private var disks: [DiskPlan] { host.processes[handle.processName]?.writableDisks ?? [] }
+
+    package func writableDisks() throws -> [String: Int64] {
+        try disks.reduce(into: [:]) { $0[$1.serial] = try host.processes[handle.processName]?.size(of: $1) }
+    }
 
     package func beginSending(_ serials: [String]) throws -> LiveTransfer {
         try transfer { [self] stream, report in
             try host.check("mirror")
             stopCPUs()
             report(.stopped(at: .now))
-            let disks = try paths.mapValues { Array(try readFile($0, limit: 1 << 30).prefix(64)) }
+            let disks = try disks.reduce(into: [:]) { $0[$1.serial] = try SimulatedDisk($1) }
             try await stream.write(
                 Array(try JSONEncoder().encode(Message(guest: host.keep(handle.processName), disks: disks))))
         }
@@ -38,9 +38,11 @@ extension SimulatedVMM: MigratingVMM {
             let message = try JSONDecoder().decode(Message.self, from: Data(try await stream.read()))
             try host.check("load")
             guard let guest = message.guest.flatMap(host.kept) else { throw CoveyError(.corrupt, "no guest was sent") }
-            for (serial, path) in paths {
-                let file = try openFile(path, .writeOnly)
-                try writeAll(file.raw, message.disks[serial] ?? [])
+            for disk in disks {
+                let file = try openFile(disk.path, .writeOnly)
+                try await message.disks[disk.serial]?.read(on: Self.pool) {
+                    try SparseFile.write($1, to: file.raw, at: $0)
+                }
             }
             host.change { $0.processes[self.handle.processName]?.guest = guest }
         }

@@ -1,0 +1,40 @@
+internal import CoveyModel
+internal import CoveySystem
+package import CoveyVMM
+
+extension SimulatedVMM: BackupVMM {
+    private struct Capture: DiskCapture {
+        let size: Int64
+        let disk: SimulatedDisk
+        let isIncremental: Bool
+
+        func read(on pool: BlockingPool, into sink: (Int64, Int64, [UInt8]?) async throws -> Void) async throws {
+            if isIncremental { return try await sink(0, Int64(disk.first.count), disk.first) }
+            try await disk.read(on: pool) { try await sink($0, Int64($1.count), $1) }
+        }
+    }
+
+    package func capture(_ serials: [String], in directory: String, isIncremental: Bool) throws -> [any DiskCapture] {
+        try host.check("capture")
+        guard let process = host.processes[handle.processName], process.exit == nil else {
+            throw CoveyError(.notFound, "process \(handle.processName) is gone")
+        }
+        return try serials.map { serial in
+            guard let plan = (process.plan.disks + process.plugged.values).first(where: { $0.serial == serial }) else {
+                throw CoveyError(.notFound, "the VMM has no disk \(serial)")
+            }
+            return Capture(
+                size: try process.size(of: plan), disk: try SimulatedDisk(plan), isIncremental: isIncremental)
+        }
+    }
+
+    package func abortCapture() {}
+}
+
+extension SimulatedHost.Process {
+    /// The size at which the VMM has a disk: it does not notice that a file grows.
+    func size(of disk: DiskPlan) throws -> Int64 {
+        let grown = plan.disks.firstIndex { $0.serial == disk.serial }.flatMap { sizes[$0] }
+        return try grown?.bytes ?? openedSizes[disk.serial] ?? SimulatedDisk.size(of: disk.path)
+    }
+}
