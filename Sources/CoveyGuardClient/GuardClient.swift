@@ -128,7 +128,9 @@ package actor GuardClient: ProcessSupervisor {
         _ = try await call(.signal(name: name, signal: signal))
     }
 
-    package func kill(_ name: String) async throws { _ = try await call(.kill(name: name)) }
+    package func kill(_ name: String) async throws {
+        do { _ = try await call(.kill(name: name)) } catch let error as CoveyError where error.code == .notFound {}
+    }
 
     package func forget(_ name: String) async throws { _ = try await call(.forget(name: name)) }
 

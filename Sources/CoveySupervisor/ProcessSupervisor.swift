@@ -166,7 +166,7 @@ package protocol ProcessSupervisor: Sendable {
     /// Sends a signal to a process; one that has ended is left alone.
     func signal(_ name: String, _ signal: Int32) async throws
 
-    /// Kills everything in the process's control group.
+    /// Kills everything in the process's control group. An unknown process, as after a reboot, counts as ended.
     func kill(_ name: String) async throws
 
     /// Forgets a process that has ended and removes its control group. Idempotent.
