@@ -68,7 +68,10 @@ final class VolumeController: Sendable {
         } catch let error as CoveyError where error.code == .notFound {
             return try await settle(id, upTo: .max) { $0 == .deleteVolume ? (.succeeded, nil) : (.cancelled, nil) }
         }
-        guard volume.status.node == node.id else { return }
+        guard volume.status.node == node.id else {
+            // It has failed over, and its VM's start has grown it.
+            return try await settle(id, upTo: .max) { $0 == .resizeVolume ? (.succeeded, nil) : nil }
+        }
         if volume.spec.deleting { return try await remove(volume) }
         switch volume.status.state {
         case .pending, .building:

@@ -63,9 +63,16 @@ final class VolumeDisks: Sendable {
         return DiskPlan(path: path, format: .raw, readOnly: false, serial: GuestMount.scratchSerial)
     }
 
-    /// Errors: ``ErrorCode/conflict`` for a read-only mount of a volume that needs journal recovery.
-    func disk(of volume: Volume, _ mount: VolumeMount, slot: Int?) async throws -> DiskPlan {
+    /// Gives the volume its recorded size first: a copy from a running VMM has the size at which that opened it.
+    ///
+    /// - Parameter isMirrored: Whether a live migration is about to fill it, which needs the size of the source.
+    /// - Throws: ``ErrorCode/conflict`` for a read-only mount of a volume that needs journal recovery.
+    func disk(of volume: Volume, _ mount: VolumeMount, slot: Int?, isMirrored: Bool = false) async throws -> DiskPlan {
         let stored = try await library.volume(volume.metadata.id)
+        if !isMirrored, stored.size < volume.spec.size {
+            let grown = try await library.grow(volume.metadata.id, to: volume.spec.size)
+            try await records.updateStatus(volume.metadata.id) { $0.size = max($0.size ?? grown.size, grown.size) }
+        }
         if mount.readOnly && volume.spec.format == .ext4 && stored.needsRecovery {
             throw CoveyError(
                 .conflict,

@@ -20,7 +20,9 @@ struct DisksHook: PrestartHook, GuestConfigurationHook {
                     .conflict, "volume \(mount.volume) is being copied", remedy: "start the VM again",
                     resource: ResourceReference("volume", mount.volume), retryable: true)
             }
-            let disk = try await volumes.disk(of: volume, mount, slot: machine.status.slot(of: volume.metadata.id))
+            let disk = try await volumes.disk(
+                of: volume, mount, slot: machine.status.slot(of: volume.metadata.id),
+                isMirrored: launch.plan.awaitsMigration)
             launch.plan.disks.append(disk)
         }
         try vm.faults.reach("start.volumes")
