@@ -57,12 +57,12 @@ struct EtcdFailure: Error {
                 return .elsewhere(
                     error(
                         .unavailable, "does not respond",
-                        "check that a majority of members are up and have a leader: etcdctl endpoint status --cluster"))
+                        "check that a majority of the etcd members are up and can reach each other"))
             case .write:
                 return .final(
                     error(
                         .outcomeUnknown, "did not confirm the write",
-                        "check that a majority of members are up and have a leader: etcdctl endpoint status --cluster"))
+                        "check that a majority of the etcd members are up and can reach each other"))
             }
         case .invalidArgument:
             return .final(
