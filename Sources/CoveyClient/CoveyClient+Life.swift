@@ -41,7 +41,8 @@ extension CoveyClient {
                     ends.append(
                         MachineShutdown(
                             name: part.machine.name, isDone: part.done,
-                            phase: try MachinePhase(wire: part.phase, "phase")))
+                            phase: try MachinePhase(wire: part.phase, "phase"), node: part.hasNode ? part.node : nil,
+                            warning: part.hasWarning ? part.warning : nil))
                 }
                 return ends
             }

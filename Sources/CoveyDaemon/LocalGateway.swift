@@ -89,6 +89,16 @@ package struct LocalGateway: NodeGateway {
         try await agent.purge(id)
     }
 
+    package func stopMachines(on node: NodeID, within limit: Duration) async throws -> [MachineShutdown] {
+        try await check(node)
+        return try await agent.stopMachines(within: limit)
+    }
+
+    package func cancelShutdown(on node: NodeID) async throws {
+        try await check(node)
+        agent.cancelShutdown()
+    }
+
     package func progress(
         on node: NodeID, of operation: OperationID,
         output: @escaping @Sendable ([OperationStage]) async throws -> Void

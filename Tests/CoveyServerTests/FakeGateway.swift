@@ -149,6 +149,12 @@ final class FakeGateway: NodeGateway {
 
     func collectBlobs(on node: NodeID) async throws { state.withLock { $0.loose = [] } }
 
+    func stopMachines(on node: NodeID, within limit: Duration) -> [MachineShutdown] {
+        [MachineShutdown(name: "local", isDone: true, phase: .stopped)]
+    }
+
+    func cancelShutdown(on node: NodeID) {}
+
     func purge(on node: NodeID, leak id: String) async throws {
         let there = state.withLock { state in
             let count = state.leaks.count

@@ -29,6 +29,8 @@ tests:
         values: 90x60 90+60x60
       - series: covey_vm_replica_interval_seconds{job="covey",instance="a",vm="db"}
         values: 60x121
+      - series: covey_vm_unprotected{job="covey",instance="a",tenant="default",vm="db"}
+        values: 0x60 1x60
       - series: covey_quota_usage{job="covey",instance="a",item="vms"}
         values: 9x60 10x60
       - series: covey_quota_limit{job="covey",instance="a",item="vms"}
@@ -58,6 +60,7 @@ tests:
           - {labels: '{alertname="CoveyVMsPending"}', value: 1}
           - {labels: '{alertname="CoveyFailover"}', value: 1}
           - {labels: '{alertname="CoveyReplicaStale"}', value: 1}
+          - {labels: '{alertname="CoveyVMUnprotected"}', value: 1}
           - {labels: '{alertname="CoveyQuotaAlmostUsed"}', value: 1}
           - {labels: '{alertname="CoveyTaskAttemptsLost"}', value: 1}
           - {labels: '{alertname="CoveyAPIErrors"}', value: 1}

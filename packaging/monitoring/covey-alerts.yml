@@ -63,6 +63,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The replica of {{ $labels.tenant }}/{{ $labels.vm }} is behind. See covey vm inspect.
+      - alert: CoveyVMUnprotected
+        expr: max by (job, tenant, vm) (covey_vm_unprotected) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The HA VM {{ $labels.tenant }}/{{ $labels.vm }} cannot fail over. See covey cluster status.
       - alert: CoveyQuotaAlmostUsed
         expr: max by (job, tenant, item) (covey_quota_usage / (covey_quota_limit > 0)) > 0.9
         for: 15m

@@ -50,7 +50,10 @@ extension VirtualMachine {
         // A VM writes nothing once it has ended, or has been found ready to fail over.
         let blocked = status.conditions.first { $0.type == Condition.failoverBlocked }?.since
         let ended = status.phase.holdsNothing && replica.afterRun != status.runGeneration ? status.endedAt : nil
-        return max([now, blocked ?? now, ended ?? now].min()?.since(replica.takenAt) ?? .zero, .zero)
+        // Nor did it write between a final replica and its next start.
+        let started = replica.afterRun == status.runGeneration - 1 && !replica.outdated ? status.startedAt : nil
+        return max(
+            min(now, blocked ?? now, ended ?? now).since(max(replica.takenAt, started ?? replica.takenAt)), .zero)
     }
 
     /// What keeps this HA VM from failing over, apart from the state of the other nodes. Nothing else decides that.

@@ -69,6 +69,7 @@ package final class NodeAgent: Sendable {
     package var receiver: any MachineReceiver { incoming }
     package var taskOutputs: TaskOutputs { services.taskOutputs }
     var heartbeat: Heartbeat? { services.host.heartbeat }
+    var supervisor: any ProcessSupervisor { services.host.supervisor }
     var copies: IncomingCopies { services.incoming }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
@@ -114,6 +115,7 @@ package final class NodeAgent: Sendable {
                     memoryLeft: services.host.memoryLeft)
                 group.addTask { try await health.run() }
                 group.addTask { try await self.incoming.run() }
+                group.addTask { try await self.watchNodes() }
             }
             var hasSwept = false
             try await node.follow(repositories.machines.watch(node: node.id)) { change in
@@ -240,6 +242,22 @@ package final class NodeAgent: Sendable {
     /// Reconciles every VM that is not at rest.
     private func wakeActive() {
         for worker in allWorkers where !worker.vm.slot.state.isResting { worker.vm.post(Reconcile()) }
+    }
+
+    /// Has the HA VMs check their second nodes whenever a node changes.
+    private func watchNodes() async throws {
+        let clock = StoreClock()
+        while true {
+            try await node.overOutages {
+                let revision = try await repositories.nodes.list().revision
+                for vm in allWorkers.map(\.vm) where vm.slot.state.lastKnown?.isHighlyAvailable == true {
+                    vm.slot.update { $0.haveNodesChanged = true }
+                    vm.post(Reconcile())
+                }
+                try await repositories.nodes.waitForChange(
+                    after: revision, until: clock.elapsed() + .seconds(300), clock: clock)
+            }
+        }
     }
 
     /// Carries operations to the workers of their machines.

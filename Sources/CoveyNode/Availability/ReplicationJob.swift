@@ -1,46 +1,50 @@
 internal import CoveyModel
-internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
 internal import Synchronization
 
-/// Keeps the image and kernel of a running HA VM on a second node, and with `--replicate` its disks too.
+/// Keeps the image and kernel of an HA VM on a second node, and with `--replicate` its disks too.
 ///
-/// The first round of a run or of a daemon sends the whole disks, as does one after a failure; the others send changes.
-final class ReplicationJob: MachineJob, RunObserver, PlanHook, ReconcileHook {
-    struct Round: Hashable, Sendable {
-        let id: String
-        /// When its node was last checked by the scheduler, on the monotonic clock.
-        let checkedAt: Duration
-        let replica: ReplicaStatus
+/// The first round of a run or of a daemon sends the whole disks, as do one after a failure and the final one after a
+/// stop. The others send changes.
+final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, ProgressHook, ReconcileHook {
+    private enum Activity: Equatable {
+        case check
+        case round(run: Int64)
+        case finalRound(volumes: [VolumeID])
     }
 
     /// Whether the VMM runs a backup job, during which it cannot save its memory.
     private final class Capturing: Sendable { let isActive = Atomic(false) }
 
-    private static let (retry, recheck) = (Duration.seconds(10), Duration.seconds(60))
+    /// The time between checks of the second node, which is also the pause after a failure.
+    private static let recheck = Duration.seconds(10)
 
     let vm: MachineContext
     let task = JobTask()
-    private let peers: any MachinePeers
-    private let source: CopySource
+    private let replicator: Replicator
     private var capturing = Capturing()
-    private var isBusy = false
     private var mayHaveOldCapture = false
-    private var last: Round?
-    private var due = Duration.zero
+    private var activity: Activity?
+    /// Nil until a check has succeeded, and after a failure.
+    private var target: NodeID?
+    /// What the VMM's dirty bitmaps are relative to.
+    private var base: ReplicaStatus?
+    private var (checkError, roundError): (CoveyError?, CoveyError?)
+    /// On the monotonic clock.
+    private var (checkDue, lastRound) = (Duration.zero, Duration.zero)
 
-    init(_ vm: MachineContext, peers: any MachinePeers, source: CopySource) {
-        self.vm = vm
-        self.peers = peers
-        self.source = source
+    init(_ replicator: Replicator) {
+        vm = replicator.vm
+        self.replicator = replicator
     }
 
     func observe(_ milestone: RunMilestone, of run: ActiveRun) {
         guard case .attached = milestone else { return }
-        (capturing, isBusy, mayHaveOldCapture, last, due) = (Capturing(), false, true, nil, .zero)
+        (capturing, mayHaveOldCapture, base, checkDue) = (Capturing(), true, nil, .zero)
+        if case .round = activity { activity = nil }
     }
 
     func adjust(_ action: MachineAction, for machine: VirtualMachine) -> MachineAction {
@@ -49,71 +53,171 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, ReconcileHook {
 
     /// Whether the VMM may run a backup job. The worker is woken when that has ended.
     func mayCapture(_ machine: VirtualMachine) -> Bool {
-        machine.spec.replicationInterval != nil && (mayHaveOldCapture || capturing.isActive.load(ordering: .acquiring))
+        capturing.isActive.load(ordering: .acquiring) || mayHaveOldCapture && machine.spec.replicationInterval != nil
     }
 
-    func reconcile(_ machine: VirtualMachine) async throws {
-        guard machine.spec.isHighlyAvailable, let run = vm.run, !isBusy else { return }
-        let interval = machine.spec.replicationInterval
-        if mayHaveOldCapture, interval != nil {
-            mayHaveOldCapture = false
-            vm.post(Reconcile())
-            try await (run.vmm as? any BackupVMM)?.abortCapture()
+    /// A start does not wait for the final round.
+    func admit(_ machine: VirtualMachine) async -> Bool {
+        if case .finalRound = activity { await abort() }
+        return true
+    }
+
+    /// Ends a round whose disks are about to be used by something else, or whose run is over.
+    func advance(_ machine: VirtualMachine) async -> Bool {
+        switch activity {
+        case .round(let run): if run != vm.run?.generation { activity = nil }
+        case .finalRound(let volumes): if !staysDown(machine) || volumes != machine.spec.volumeIDs { await abort() }
+        case .check, nil: break
         }
-        guard run.state.isServing, !run.state.isGoingDown, !run.state.isSaving, !machine.status.isKept,
-            !machine.spec.endsSuspended, machine.pendingFork == nil, machine.pendingMigration == nil
-        else { return }
-        let now = vm.clock.uptime()
-        guard now >= due else { return vm.alarms.wake(by: due) }
-        (isBusy, due) = (true, now + (interval ?? Self.recheck * 10))
-        capturing.isActive.store(interval != nil, ordering: .releasing)
-        launch(in: run) { [vm, peers, source, last, capturing] () async throws -> Round? in
+        return false
+    }
+
+    func reconcile(_ stored: VirtualMachine) async throws {
+        if vm.slot.takeNodesChanged() { checkDue = .zero }
+        let machine = try await record(stored)
+        guard machine.spec.isHighlyAvailable, !machine.spec.deleting, activity == nil else { return }
+        let interval = machine.spec.replicationInterval
+        if let run = vm.run {
+            if mayHaveOldCapture, interval != nil {
+                mayHaveOldCapture = false
+                vm.post(Reconcile())
+                try await (run.vmm as? any BackupVMM)?.abortCapture()
+            }
+            guard run.state.isServing, !run.state.isGoingDown, !run.state.isSaving, !machine.status.isKept,
+                !machine.spec.endsSuspended, machine.pendingFork == nil, machine.pendingMigration == nil
+            else { return }
+        } else if !staysDown(machine) || interval == nil || replicator.loans.isExclusive(vm.id) {
+            return
+        }
+        guard vm.clock.uptime() < checkDue else { return check(machine) }
+        vm.alarms.wake(by: checkDue)
+        if let target, isRoundDue(machine, to: target) { startRound(machine, to: target) }
+    }
+
+    func finish(_ result: Result<Replicator.Step, CoveyError>) {
+        let wasCheck = activity == .check
+        activity = nil
+        switch result {
+        case .success(.checked(let node, let blocker)): (target, checkError) = (node, blocker)
+        case .success(.sent(let replica)): (base, roundError) = (replica, nil)
+        case .failure(let error):
+            (target, checkDue) = (nil, vm.clock.uptime() + Self.recheck)
+            if error != (wasCheck ? checkError : roundError) {
+                vm.logger.warning("cannot prepare another node for a failover", metadata: ["error": "\(error)"])
+            }
+            if wasCheck { checkError = error } else { (base, roundError) = (nil, error) }
+        }
+    }
+
+    /// Whether it has no run, and nothing is about to use its disks.
+    private func staysDown(_ machine: VirtualMachine) -> Bool {
+        vm.slot.presence == .none && machine.isOver(at: vm.clock.now()) && !machine.beginsAsCopy
+            && machine.pendingFork == nil && machine.pendingMigration == nil
+    }
+
+    private func abort() async {
+        await cancel()
+        activity = nil
+    }
+
+    private func check(_ machine: VirtualMachine) {
+        activity = .check
+        checkDue = vm.clock.uptime() + Self.recheck * (machine.spec.replicationInterval == nil ? 6 : 1)
+        launch { [replicator] in try await replicator.check(machine) }
+    }
+
+    private func isRoundDue(_ machine: VirtualMachine, to target: NodeID) -> Bool {
+        if machine.status.standby != target || roundError != nil { return true }
+        guard let interval = machine.spec.replicationInterval else { return false }
+        guard let replica = machine.replica, replica.node == target else { return true }
+        guard vm.run != nil else { return !machine.hasFinalReplica }
+        guard replica == base, replica.volumes == machine.replicableVolumes else { return true }
+        vm.alarms.wake(by: lastRound + interval)
+        return vm.clock.uptime() >= lastRound + interval
+    }
+
+    private func startRound(_ machine: VirtualMachine, to target: NodeID) {
+        guard let run = vm.run else {
+            activity = .finalRound(volumes: machine.spec.volumeIDs)
+            return launch { [replicator] in
+                try await replicator.prepare(target, for: machine)
+                return try await replicator.sendFinal(machine, to: target)
+            }
+        }
+        let replicates = machine.spec.replicationInterval != nil
+        (activity, lastRound) = (.round(run: run.generation), vm.clock.uptime())
+        capturing.isActive.store(replicates, ordering: .releasing)
+        launch(in: run) { [vm, replicator, capturing, last = base == machine.replica ? base : nil] in
             defer { capturing.isActive.store(false, ordering: .releasing) }
-            var (target, checkedAt) = (last?.replica.node ?? vm.node.id, last?.checkedAt ?? now)
-            if last == nil || now - checkedAt > Self.recheck {
-                target = try await peers.choose(for: machine, preferring: machine.status.replica?.node)
-                try await source.prepare(target, restoring: nil)
-                try await vm.store.updateStatus { [target] in $0.standby = target }
-                checkedAt = now
-            }
-            guard interval != nil else { return nil }
-            guard let vmm = run.vmm as? any BackupVMM else {
-                throw CoveyError(.unsupported, "the \(run.vmm.handle.driver.rawValue) driver cannot replicate disks")
-            }
-            let volumes = machine.spec.volumes.filter { !$0.leaving }.compactMap(\.volumeID)
-                .filter(machine.status.volumes.contains)
-            let base = last.flatMap { $0.replica.node == target && $0.replica.volumes == volumes ? $0.id : nil }
-            let (id, takenAt) = (String(UInt64.random(in: .min ... .max), radix: 16), vm.clock.now())
-            let bytes = try await source.replicate(machine, volumes, from: vmm, as: id, since: base, to: target) {
+            try await replicator.prepare(target, for: machine)
+            guard replicates else { return .sent(nil) }
+            return try await replicator.send(machine, from: run.vmm, to: target, after: last) {
                 capturing.isActive.store(false, ordering: .releasing)
                 vm.post(Reconcile())
             }
-            let replica = ReplicaStatus(node: target, takenAt: takenAt, volumes: volumes, transferred: bytes)
-            return Round(id: id, checkedAt: checkedAt, replica: replica)
         }
     }
 
-    func finish(_ result: Result<Round?, CoveyError>) async throws {
-        isBusy = false
-        switch result {
-        case .success(let round):
-            last = round
-            guard let round else { return }
-            let condition = Condition(
-                type: Condition.replicated, state: .yes, reason: "Current", message: "its disks are being replicated",
-                since: vm.clock.now())
-            try await vm.store.updateStatus { status in
-                status.replica = round.replica
-                status.conditions.set(condition)
-            }
-        case .failure(let error):
-            let isReplicated = try await vm.store.load().spec.replicationInterval != nil
-            (last, due) = (nil, vm.clock.uptime() + (isReplicated ? Self.retry : Self.recheck))
-            vm.logger.warning("cannot prepare another node for a failover", metadata: ["error": "\(error)"])
-            guard isReplicated else { return }
-            try await vm.setCondition(
-                Condition.replicated, .no, reason: error.code.rawValue,
-                "its replica cannot be updated: \(error.message)")
+    /// Brings the replica's record and the conditions in line with the VM. Returns the VM after that.
+    private func record(_ machine: VirtualMachine) async throws -> VirtualMachine {
+        // A shutdown waits for the final round unless that fails, so an earlier failure must not count.
+        if machine.spec.hold != nil, vm.run != nil { (checkError, roundError, checkDue) = (nil, nil, .zero) }
+        let (now, error, target) = (vm.clock.now(), checkError ?? roundError, target)
+        let isClosed = vm.slot.presence == .none && (machine.isOver(at: now) || machine.spec.hold != nil)
+        @Sendable func update(_ status: inout MachineStatus) {
+            var current = machine
+            current.status = status
+            current.reviewReplica(isClosed: isClosed, target: target, error: error, at: now)
+            status = current.status
         }
+        if let limit = machine.spec.maxReplicaAge, let lag = machine.replicaLag(at: now), vm.run != nil, lag <= limit {
+            vm.alarms.wake(by: vm.clock.uptime() + limit - lag + .seconds(1))
+        }
+        var status = machine.status
+        update(&status)
+        return status == machine.status ? machine : try await vm.store.updateStatus(update)
+    }
+}
+
+extension VirtualMachine {
+    /// Updates what the status says about a failover.
+    ///
+    /// - Parameters:
+    ///   - isClosed: Whether its last run has ended, and no other follows by itself.
+    ///   - target: The node that should have the replica, if that is known.
+    ///   - error: Why the last check or round failed.
+    fileprivate mutating func reviewReplica(isClosed: Bool, target: NodeID?, error: CoveyError?, at now: Timestamp) {
+        if !spec.isHighlyAvailable { status.standby = nil }
+        let replicates = spec.replicationInterval != nil
+        if spec.isHighlyAvailable, !replicates, !isClosed, let error {
+            let message = "no other node is prepared for it: \(error.message)"
+            status.conditions.set(
+                Condition(
+                    type: Condition.standby, state: .no, reason: error.code.rawValue, message: message, since: now))
+        } else {
+            status.conditions.clear(Condition.standby)
+        }
+        guard replicates else {
+            status.replica = nil
+            return status.conditions.clear(Condition.replicated)
+        }
+        // A volume that has been detached may return with other data.
+        status.replica?.volumes.removeAll { [attached = spec.volumeIDs] in !attached.contains($0) }
+        if isClosed, replica?.afterRun != status.runGeneration { status.replica?.outdated = true }
+        var (state, reason, message) = (Condition.State.no, "", "")
+        if let error {
+            (reason, message) = (error.code.rawValue, "its replica cannot be updated or used: \(error.message)")
+        } else if let obstacle = failoverObstacle(at: now) {
+            (reason, message) = (obstacle.reason, obstacle.message)
+        } else if let target, target != replica?.node || target != status.standby {
+            (reason, message) = ("NodeUnusable", "the node that has its replica cannot run it")
+        } else if target == nil {
+            // Until the first check, a new daemon knows no more than the last one.
+            return
+        } else {
+            (state, reason, message) = (.yes, "Current", "a failover would start it from its replica")
+        }
+        status.conditions.set(
+            Condition(type: Condition.replicated, state: state, reason: reason, message: message, since: now))
     }
 }

@@ -8,7 +8,7 @@ internal import Logging
 
 /// A temporary guest that mounts a stopped VM's disks for `covey cp`.
 ///
-/// It runs only the agent, has no network, and is not a run of the VM: it writes neither to the store nor to the logs.
+/// It runs only the agent, has no network, and is not a run of the VM: it changes neither its phase nor its logs.
 struct CopyGuest: Sendable {
     /// The run generation in the names of its host objects. A VM's own runs count from 1.
     static let generation: Int64 = 0
@@ -81,6 +81,9 @@ struct CopyGuestLauncher: Sendable {
         guard try seen.allowsCopyGuest(), let artifacts = try await artifacts.forBoot(of: seen),
             let machine = try await reserve(seen, undo)
         else { return nil }
+        if machine.status.replica != nil {
+            try await machines.writer(id).updateStatus { $0.replica?.outdated = true }
+        }
         try await removeVMM(of: id)
         undo.add { try await disks.release(at: node.layout.disk(id)) }
         let driver = try drivers.named(machine.spec.driver)
@@ -123,7 +126,7 @@ struct CopyGuestLauncher: Sendable {
                 .conflict, "\(what) is being copied", remedy: "try again when that has finished", retryable: true)
         }
         let id = seen.metadata.id
-        guard loans.acquireExclusively(id) else { throw busy("the disk of vm \(seen.metadata.name)") }
+        guard await loans.acquireExclusively(id) else { throw busy("the disk of vm \(seen.metadata.name)") }
         undo.add { loans.release(id) }
         for mount in seen.spec.volumes where !mount.leaving {
             guard let volume = mount.volumeID else { continue }

@@ -14,6 +14,8 @@ final class DiskLoans: Sendable {
     private let machines = Mutex<[MachineID: Loan]>([:])
     private let returned = Mutex<(@Sendable (MachineID) -> Void)?>(nil)
 
+    private let recallable = Mutex<[MachineID: Task<Void, any Error>]>([:])
+
     /// None is lent.
     init() {}
 
@@ -42,13 +44,35 @@ final class DiskLoans: Sendable {
         return try await body()
     }
 
+    /// Lets `body` read a disk unless a copy guest has it, and cancels it when one needs it. It does not hold up a start.
+    func lendUntilRecalled(_ id: MachineID, _ body: @escaping @Sendable () async throws -> Void) async throws {
+        let task = recallable.withLock { tasks in
+            tasks[id] = isExclusive(id) ? nil : Task { try await body() }
+            return tasks[id]
+        }
+        guard let task else { return }
+        defer { recallable.withLock { $0[id] = nil } }
+        let result = await withTaskCancellationHandler {
+            await task.result
+        } onCancel: {
+            task.cancel()
+        }
+        try Task.checkCancellation()
+        if !task.isCancelled { try result.get() }
+    }
+
     /// Lends a disk for writing, until ``release(_:)``. Returns false if it is lent already.
-    func acquireExclusively(_ id: MachineID) -> Bool {
-        machines.withLock { machines in
+    func acquireExclusively(_ id: MachineID) async -> Bool {
+        let isFree = machines.withLock { machines in
             guard machines[id] == nil else { return false }
             machines[id] = Loan(isExclusive: true)
             return true
         }
+        guard isFree else { return false }
+        let reader = recallable.withLock { $0[id] }
+        reader?.cancel()
+        _ = await reader?.result
+        return true
     }
 
     /// Ends one loan.

@@ -32,6 +32,7 @@ extension MachineWorker {
 
         // Hooks are called in this order, and cleaned up in the reverse order.
         let registered: [any MachineHook] = [
+            ShutdownHook(vm: vm),
             ReservationHook(vm),
             EndpointHook(vm),
             operations,
@@ -103,7 +104,7 @@ extension MachineWorker {
         let source = CopySource(
             vm: vm, peers: peers, images: host.images, disks: host.disks, volumes: host.volumes,
             progress: services.artifactCopies.progress)
-        let replication = ReplicationJob(vm, peers: peers, source: source)
+        let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source, loans: services.loans))
         // Replication may hold back the suspend that a migration asks for.
         return fence + [
             LiveMigrationJob(vm, source: source, saved: saved, replication: replication),

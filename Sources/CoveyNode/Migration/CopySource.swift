@@ -32,18 +32,46 @@ struct CopySource: Sendable {
     /// Sends all that a VM without a run has. Nothing else may use its disks meanwhile.
     func sendAll(of machine: VirtualMachine, for request: MigrationRequest) async throws {
         defer { progress.clear("\(vm.id)") }
+        try await sendFiles(of: machine, as: request.id, to: request.target) { name in
+            !Self.localFiles.contains { name.hasPrefix($0) }
+        } report: { done, total in
+            progress.report(
+                "\(vm.id)", OperationStage(name: "transfer", state: .running, done: done, total: total, unit: "bytes"))
+        }
+    }
+
+    /// Sends what a replica has of a VM without a run. Returns the amount of data.
+    func sendDisks(of machine: VirtualMachine, as id: String, to node: NodeID) async throws -> ByteCount {
+        let key = name(of: vm.layout.hostKey(vm.id))
+        return try await sendFiles(of: machine, as: id, to: node) {
+            CopyName.files + $0 == key
+        } report: { _, _ in
+        }
+    }
+
+    /// Sends the root disk, the volumes, and some other files of the VM's directory.
+    @discardableResult
+    private func sendFiles(
+        of machine: VirtualMachine, as id: String, to node: NodeID, including isIncluded: (String) -> Bool,
+        report: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
+    ) async throws -> ByteCount {
         let folder = vm.layout.folder(vm.id)
         let names = try await vm.pool.run { fileExists(folder) ? try listFiles(in: folder) : [] }
-        try await withScratch { scratch in
-            var files = names.filter { name in !Self.localFiles.contains { name.hasPrefix($0) } }
+        return try await withScratch { scratch in
+            var files = names.filter(isIncluded)
                 .map { (name: CopyName.files + $0, path: "\(folder)/\($0)") }
             var digest = ""
             if names.contains(where: { $0.hasPrefix("root") }) {
                 let (image, path) = (try await image(of: machine), vm.layout.disk(vm.id))
                 let disk = try await disks.create(at: path, over: image, size: nil)
                 let isRaw = disk.format == .raw && !disk.isDevice
-                if !isRaw {
-                    try await images.flatten(disk, over: image, to: "\(scratch)/root", vm: machine.metadata.name)
+                do {
+                    if !isRaw {
+                        try await images.flatten(disk, over: image, to: "\(scratch)/root", vm: machine.metadata.name)
+                    }
+                } catch {
+                    try await Task { try await disks.release(at: path) }.value
+                    throw error
                 }
                 try await disks.release(at: path)
                 files.append((CopyName.root, isRaw ? disk.path : "\(scratch)/root"))
@@ -52,19 +80,17 @@ struct CopySource: Sendable {
             for id in machine.spec.volumeIDs { files.append((CopyName.volume(id), try await volumes.volume(id).path)) }
             let total = try await vm.pool.run { [files] in try files.reduce(0) { try $0 + FileFacts($1.path).allocated }
             }
-            let header = CopyHeader(machine: vm.id, id: request.id, base: nil, imageDigest: digest)
-            try await peers.send(header, to: request.target) { [files] sink in
+            let header = CopyHeader(machine: vm.id, id: id, base: nil, imageDigest: digest)
+            try await peers.send(header, to: node) { [files] sink in
                 var done: Int64 = 0
                 for file in files {
                     try await send(file.path, as: file.name, to: sink) { count in
                         done += count
-                        progress.report(
-                            "\(vm.id)",
-                            OperationStage(
-                                name: "transfer", state: .running, done: min(done, total), total: total, unit: "bytes"))
+                        report(min(done, total), total)
                     }
                 }
             }
+            return ByteCount(total)
         }
     }
 

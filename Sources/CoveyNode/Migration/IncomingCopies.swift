@@ -37,12 +37,14 @@ final class IncomingCopies: Sendable {
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
         try await with(header.machine) { copy in
             try await check(header, from: sender)
+            if let base = header.base { try await node.pool.run { try copy.require(base) } }
+            // The sender only asks whether its replica is still here.
+            if header.base == header.id {
+                while try await next() != nil {}
+                return
+            }
             do {
                 try await node.pool.run {
-                    let present = try copy.settle()
-                    guard header.base == nil || header.base == present?.id else {
-                        throw CoveyError(.conflict, "the other node lacks the copy that these changes apply to")
-                    }
                     try removeTree(copy.staging)
                     try makeFolder(copy.staging)
                 }

@@ -27,25 +27,40 @@ struct StoredCopy: Sendable {
     var live: StoredCopy { StoredCopy(path: "\(path).live") }
     private var next: String { "\(path).next" }
 
-    /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none.
+    /// Applies a durable transfer. Returns the header of the complete copy; nil if there is none, or it lacks a file.
     func settle() throws -> CopyHeader? {
         if let manifest = try Self.manifest(in: next) {
             if manifest.header.base == nil {
                 try remove(path)
                 try check("rename", path) { rename(next, path) }
-            } else {
+            } else if let present = try complete() {
                 for file in manifest.files { try apply(file) }
-                try Self.write(Manifest(header: manifest.header), in: path)
+                try Self.write(Manifest(header: manifest.header, files: present.files), in: path)
             }
+            try remove(next)
         }
-        try remove(next)
-        return try Self.manifest(in: path)?.header
+        return try complete()?.header
+    }
+
+    /// Errors: ``ErrorCode/notFound`` if there is no complete copy; ``ErrorCode/conflict`` if it is another one.
+    func require(_ id: String) throws {
+        guard let present = try settle() else { throw CoveyError(.notFound, "the other node has lost the replica") }
+        guard present.id == id else {
+            throw CoveyError(.conflict, "the other node lacks the copy that these changes apply to")
+        }
+    }
+
+    private func complete() throws -> Manifest? {
+        try Self.manifest(in: path).flatMap { $0.files.allSatisfy { fileExists("\(path)/\($0.name)") } ? $0 : nil }
     }
 
     /// Makes what is staged durable, and applies it. Its files must have been synced.
     func commit(_ manifest: Manifest) throws {
         try Self.write(manifest, in: staging)
         try syncFolders(below: staging)
+        // This also removes what an interrupted removal has left.
+        _ = try settle()
+        try remove(next)
         try check("rename", next) { rename(staging, next) }
         try syncFolder(parentFolder(path))
         _ = try settle()

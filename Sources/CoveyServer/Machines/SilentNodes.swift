@@ -14,7 +14,7 @@ extension ServiceContext {
         for node in try await silent(among: machines.compactMap(\.status.node)) {
             names[node] = try await repositories.nodes.name(of: node)
         }
-        return machines.map { machine in
+        return try await withCurrentReplicas(machines).map { machine in
             guard let name = machine.status.node.flatMap({ names[$0] }), !machine.status.phase.holdsNothing else {
                 return machine
             }
@@ -25,6 +25,37 @@ extension ServiceContext {
                     type: "Ready", state: .unknown, reason: Condition.nodeSilent,
                     message: "node \(name) sends no heartbeats; the VM was last \(machine.status.phase.rawValue)",
                     since: machine.status.startedAt ?? machine.metadata.createdAt))
+            return shown
+        }
+    }
+
+    /// Turns `Replicated` false where a VM's node has not noticed a change yet, or cannot.
+    private func withCurrentReplicas(_ machines: [VirtualMachine]) async throws -> [VirtualMachine] {
+        guard peers != nil, machines.contains(where: { $0.spec.replicationInterval != nil }) else { return machines }
+        let (nodes, now) = (try await repositories.nodes.list().items, repositories.now())
+        let silent = try await silent(among: nodes.map(\.metadata.id))
+        func problem(_ machine: VirtualMachine) -> (reason: String, message: String)? {
+            if let obstacle = machine.failoverObstacle(at: now) { return (obstacle.reason, obstacle.message) }
+            guard let node = nodes.first(where: { $0.metadata.id == machine.replica?.node }) else {
+                return ("NodeUnusable", "the node that had its replica was removed")
+            }
+            let trouble =
+                silent.contains(node.metadata.id)
+                ? "it sends no heartbeats"
+                : node.spec.cordoned
+                    ? "it is cordoned" : node.status.conditions.first { $0.type == Condition.schedulable }?.message
+            return trouble.map { ("NodeUnusable", "node \(node.metadata.name) has its replica, but \($0)") }
+        }
+        return machines.map { machine in
+            let state = machine.status.conditions.first { $0.type == Condition.replicated }?.state
+            guard machine.spec.replicationInterval != nil, state != .no, let problem = problem(machine) else {
+                return machine
+            }
+            var shown = machine
+            shown.status.conditions.set(
+                Condition(
+                    type: Condition.replicated, state: .no, reason: problem.reason, message: problem.message, since: now
+                ))
             return shown
         }
     }

@@ -46,7 +46,13 @@ struct ClusterMetrics {
         var tasks = MetricFamily("covey_tasks", .gauge, "Tasks that are queued or have a VM.")
         var limits = MetricFamily("covey_quota_limit", .gauge, "A tenant's limits. Sizes are bytes.")
         var usage = MetricFamily("covey_quota_usage", .gauge, "What counts against those limits.")
-        let phases = Dictionary(grouping: try await context.shown(machines), by: \.metadata.tenant)
+        var unprotected = MetricFamily("covey_vm_unprotected", .gauge, "Whether an HA VM could not fail over now.")
+        let shown = try await context.shown(machines)
+        for machine in shown where machine.spec.isHighlyAvailable {
+            unprotected.add(
+                machine.whyUnprotected == nil ? 0 : 1, ["tenant": machine.metadata.tenant, "vm": machine.metadata.name])
+        }
+        let phases = Dictionary(grouping: shown, by: \.metadata.tenant)
             .mapValues { $0.map(\.status.phase) }
         let counts = try await repositories.tasks.counts()
         for tenant in try await repositories.tenants.list() {
@@ -65,7 +71,7 @@ struct ClusterMetrics {
                 usage.add(account.status.usage[item] ?? 0, ["tenant": name, "item": item.rawValue])
             }
         }
-        return [vms, tasks, limits, usage]
+        return [vms, unprotected, tasks, limits, usage]
     }
 
     private func pools() async throws -> [MetricFamily] {

@@ -303,6 +303,12 @@ package protocol NodeGateway: Sendable {
     /// The last hour of a VM's usage, or of the node's (nil).
     func history(on node: NodeID, of machine: VirtualMachine?) async throws -> [UsageSample]
 
+    /// Shuts the node's guests down without the store, for a shutdown of its host.
+    func stopMachines(on node: NodeID, within limit: Duration) async throws -> [MachineShutdown]
+
+    /// Lets the VMs of ``stopMachines(on:within:)`` start again, unless their holds have been stored since.
+    func cancelShutdown(on node: NodeID) async throws
+
     /// A sample of each VM that runs on the node.
     func samples(on node: NodeID) async throws -> [MachineID: UsageSample]
 

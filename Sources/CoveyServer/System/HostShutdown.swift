@@ -2,126 +2,182 @@ internal import CoveyModel
 internal import CoveyStore
 internal import CoveySystem
 
-/// Stops the machines of a node whose host goes down, and lets them come back where it does not.
+/// Prepares a node for a shutdown of its host, or undoes that.
+///
+/// HA VMs are migrated. The other VMs, and those that cannot move, are stopped and held until the host has booted again.
 struct HostShutdown: Sendable {
-    /// How long it takes at most where nothing else is said.
+    typealias Report = @Sendable (MachineShutdown) async throws -> Void
+
+    /// The default time limit.
     static let limit = Duration.seconds(80)
-    /// What a machine that is forced needs to be gone.
+    /// How long a VM that is killed needs to exit.
     private static let margin = Duration.seconds(5)
+    /// After this long without a response, the store counts as unavailable.
+    private static let storeLimit = Duration.seconds(8)
+    /// Why a node that is shutting down takes no VMs. The start of its daemon clears the condition.
+    private static let reason = "ShuttingDown"
 
     let context: ServiceContext
+    private var repositories: Repositories { context.repositories }
+    private var local: NodeID { context.settings.node }
 
-    /// A machine and whether it is where it was wanted.
-    struct Outcome: Sendable {
-        var machine: VirtualMachine
-        var isDone: Bool
-    }
-
-    /// Holds every machine that runs or is wanted until the host has booted again, and tells each that has stopped; at
-    /// the end of the time, each that has not.
-    func stop(within limit: Duration, tell: @escaping @Sendable (Outcome) async throws -> Void) async throws {
+    /// Reports each VM once it has left or stopped, and at the end of the time each that has not.
+    func stop(within limit: Duration, report: Report) async throws {
         guard (.seconds(1) ... .seconds(3600)).contains(limit) else {
             throw CoveyError(.invalid, "a deadline of \(limit.text) is out of range", remedy: "use 1s to 1h")
         }
-        let boot = try await boot()
-        let hold = HostHold(boot: boot, grace: max(limit - Self.margin, limit / 2))
-        let held = try await change { spec in
+        let end = context.elapsed() + limit
+        let node: Node
+        do {
+            node = try await read { try await repositories.nodes.get(local) }
+            if let boot = node.status.bootID { return try await stop(boot: boot, limit, until: end, report) }
+        } catch let error as CoveyError where [.unavailable, .outcomeUnknown, .deadline].contains(error.code) {
+            let left = max(end - context.elapsed(), limit / 4)
+            for outcome in try await context.gateway.stopMachines(on: local, within: left) { try await report(outcome) }
+            return
+        }
+        throw CoveyError(
+            .unavailable, "the boot id of node \(node.metadata.name) is unknown", remedy: "restart the daemon")
+    }
+
+    /// Starts the VMs that a shutdown has stopped, except those that are to stay down.
+    func cancel(report: Report) async throws {
+        try await context.gateway.cancelShutdown(on: local)
+        if context.peers != nil {
+            try await repositories.nodes.updateStatus(local) { $0.conditions.removeAll { $0.reason == Self.reason } }
+        }
+        let held = try await machines().filter { $0.spec.hold != nil && !$0.spec.deleting }
+        try await change(held) { $0.hold = nil }
+        for machine in held { try await report(MachineShutdown(machine, isDone: true)) }
+    }
+
+    private func stop(boot: String, _ limit: Duration, until end: Duration, _ report: Report) async throws {
+        // During a hold of the cluster no VM is to move, as when all hosts are shut down.
+        let evacuates = context.peers == nil ? false : try await repositories.fencing.holdEnd() == nil
+        if evacuates { try await refuseNewMachines() }
+        var (seen, waiting, moving) = (Set<MachineID>(), Set<MachineID>(), Set<MachineID>())
+        while true {
+            let (listed, left) = (try await machines(), end - context.elapsed())
+            let new = listed.filter { $0.needsShutdown && seen.insert($0.metadata.id).inserted }
+            waiting.formUnion(new.map(\.metadata.id))
+            let leaving = new.filter { evacuates && left > limit / 2 && $0.leavesAtShutdown }
+            // A hold ends a migration. Half of the time remains for the stop and the final replica.
+            let stuck = listed.filter {
+                moving.contains($0.metadata.id) && ($0.pendingMigration == nil || left <= limit / 2)
+            }
+            try await hold(new.filter { !leaving.contains($0) }, boot: boot, within: limit)
+            try await hold(stuck, boot: boot, within: left)
+            moving.subtract(stuck.map(\.metadata.id))
+            for machine in leaving {
+                moving.insert(machine.metadata.id)
+                try await migrate(machine)
+            }
+            for id in waiting.subtracting(listed.map(\.metadata.id)).sorted() {
+                waiting.remove(id)
+                guard let machine = try await ifFound({ try await repositories.machines.get(id) }) else { continue }
+                var outcome = MachineShutdown(machine, isDone: true)
+                outcome.node = try await repositories.nodes.name(of: machine.status.node)
+                try await report(outcome)
+            }
+            for machine in listed where waiting.contains(machine.metadata.id) {
+                let isCurrent = !new.contains(machine) && !stuck.contains(machine)
+                guard left <= .zero || isCurrent && !moving.contains(machine.metadata.id) && isSettled(machine) else {
+                    continue
+                }
+                waiting.remove(machine.metadata.id)
+                try await report(outcome(of: machine))
+            }
+            if waiting.isEmpty { return }
+            try await Task.sleep(for: .milliseconds(new.isEmpty ? 50 + listed.count : 0))
+        }
+    }
+
+    /// Whether it has stopped, and its final replica has been sent or has failed.
+    private func isSettled(_ machine: VirtualMachine) -> Bool {
+        guard machine.status.phase.hasEnded else { return false }
+        guard context.peers != nil, machine.spec.replicationInterval != nil, !machine.spec.deleting else { return true }
+        let reason = machine.status.conditions.first { $0.type == Condition.replicated }?.reason
+        return machine.hasFinalReplica || machine.beginsAsCopy || reason.flatMap(ErrorCode.init) != nil
+    }
+
+    private func outcome(of machine: VirtualMachine) -> MachineShutdown {
+        var outcome = MachineShutdown(machine, isDone: machine.status.phase.hasEnded)
+        if context.peers != nil, machine.spec.isHighlyAvailable, !machine.spec.deleting, !machine.hasFinalReplica {
+            outcome.warning =
+                "it will not fail over, and waits for this host: \(machine.whyUnprotected ?? FailoverObstacle.outdated.message)"
+        }
+        return outcome
+    }
+
+    /// Requests a migration. If that is refused, the VM has none pending, and is held next.
+    private func migrate(_ machine: VirtualMachine) async throws {
+        guard machine.pendingMigration == nil else { return }
+        do {
+            _ = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
+        } catch let error as CoveyError where error.code != .cancelled {}
+    }
+
+    private func refuseNewMachines() async throws {
+        let condition = Condition(
+            type: Condition.schedulable, state: .no, reason: Self.reason, message: "its host is shutting down",
+            since: repositories.now())
+        try await repositories.nodes.updateStatus(local) { $0.conditions.set(condition) }
+    }
+
+    private func hold(_ machines: [VirtualMachine], boot: String, within limit: Duration) async throws {
+        let hold = HostHold(boot: boot, grace: max(limit - Self.margin, limit / 2, .zero))
+        try await change(machines) { spec in
             spec.hold = hold
             if spec.onHostShutdown == .stayDown { spec.wanted = .stopped }
             if spec.pool != nil {
-                // Its pool makes another one when the host is back.
+                // Its pool creates another one when the host is back.
                 spec.wanted = .stopped
                 spec.stopMode = .kill
             }
             spec.startsCold = false
             // A pause does not outlive the memory that it keeps.
             if spec.wanted == .paused { spec.wanted = .running }
-        } where: {
-            // One that has ended may wait for its restart.
-            !$0.status.phase.hasEnded || $0.spec.wanted != .stopped
-        }
-        // A VM that is being deleted may still be flushing its volumes.
-        let listing = try await context.repositories.machines.list(node: context.settings.node)
-        let goals = held.union(
-            listing.items.filter { $0.spec.deleting && !$0.status.phase.hasEnded }.map(\.metadata.id))
-        do {
-            try await withDeadline(limit, "stopping the VMs") {
-                try await finish(goals, tell) { $0.status.phase.hasEnded }
-            }
-        } catch let error as CoveyError where error.code == .deadline {
-            for id in goals {
-                guard let machine = try await find(id), !machine.status.phase.hasEnded else { continue }
-                try await tell(Outcome(machine: machine, isDone: false))
-            }
         }
     }
 
-    /// Takes a shutdown back: what it has stopped comes back, but for what was to stay down.
-    func cancel(tell: @escaping @Sendable (Outcome) async throws -> Void) async throws {
-        let freed = try await change {
-            $0.hold = nil
-        } where: {
-            $0.spec.hold != nil
-        }
-        for id in freed {
-            if let machine = try await find(id) { try await tell(Outcome(machine: machine, isDone: true)) }
-        }
-    }
-
-    private func boot() async throws -> String {
-        let node = try await context.repositories.nodes.get(context.settings.node)
-        guard let boot = node.status.bootID else {
-            throw CoveyError(
-                .unavailable, "the boot id of node \(node.metadata.name) is unknown", remedy: "restart the daemon")
-        }
-        return boot
-    }
-
+    /// Changes the VMs that are still on this node.
     private func change(
-        _ change: @escaping @Sendable (inout MachineSpec) -> Void,
-        where isMeant: @Sendable (VirtualMachine) -> Bool
-    ) async throws -> Set<MachineID> {
-        let listing = try await context.repositories.machines.list(node: context.settings.node)
-        let meant = listing.items.filter { !$0.spec.deleting && isMeant($0) }.map(\.metadata.id)
-        try await withThrowingTaskGroup { group in
-            for id in meant {
+        _ machines: [VirtualMachine], _ change: @escaping @Sendable (inout MachineSpec) -> Void
+    ) async throws {
+        try await withThrowingDiscardingTaskGroup { group in
+            for machine in machines {
+                let writer = repositories.machines.writer(for: machine.metadata.id, on: local)
                 group.addTask {
                     do {
-                        _ = try await context.repositories.machines.updateSpec(id) { spec in
-                            if !spec.deleting { change(&spec) }
-                        }
-                    } catch let error as CoveyError where error.code == .notFound {
-                        // It is gone already.
-                    }
+                        _ = try await ifFound { try await writer.updateSpec { if !$0.deleting { change(&$0) } } }
+                    } catch is MachineRebound {}
                 }
             }
-            try await group.waitForAll()
         }
-        return Set(meant)
     }
 
-    private func finish(
-        _ goals: Set<MachineID>, _ tell: @Sendable (Outcome) async throws -> Void,
-        _ isThere: @Sendable (VirtualMachine) -> Bool
-    ) async throws {
-        var left = goals
-        if left.isEmpty { return }
-        for try await _ in context.repositories.machines.watch() {
-            for id in left.sorted() {
-                let machine = try await find(id)
-                guard machine.map(isThere) ?? true else { continue }
-                left.remove(id)
-                if let machine { try await tell(Outcome(machine: machine, isDone: true)) }
-            }
-            if left.isEmpty { return }
-        }
-        throw CoveyError(.unavailable, "the store closed the watch")
+    private func machines() async throws -> [VirtualMachine] {
+        try await read { try await repositories.machines.list(node: local).items }
     }
 
-    private func find(_ id: MachineID) async throws -> VirtualMachine? {
-        do { return try await context.repositories.machines.get(id) } catch let error as CoveyError
-            where error.code == .notFound
-        { return nil }
+    private func read<T: Sendable>(_ body: @escaping @Sendable () async throws -> T) async throws -> T {
+        try await withDeadline(Self.storeLimit, "reading the store", operation: body)
+    }
+}
+
+extension VirtualMachine {
+    /// One that has ended may wait for its restart, and one that is being deleted may still be flushing its volumes.
+    fileprivate var needsShutdown: Bool { !status.phase.hasEnded || spec.wanted != .stopped && !spec.deleting }
+
+    fileprivate var leavesAtShutdown: Bool {
+        spec.isHighlyAvailable && !spec.deleting && spec.hold == nil && spec.wanted != .stopped
+            && spec.onHostShutdown != .stayDown && !status.phase.hasEnded
+    }
+}
+
+extension MachineShutdown {
+    fileprivate init(_ machine: VirtualMachine, isDone: Bool) {
+        self.init(name: machine.metadata.name, isDone: isDone, phase: machine.status.phase)
     }
 }
 

@@ -8,17 +8,19 @@ extension SystemService {
         request: Covey_V1_ShutdownRequest, response: RPCWriter<Covey_V1_ShutdownResponse>, context call: ServerContext
     ) async throws {
         let work = HostShutdown(context: context)
-        let tell = { @Sendable (outcome: HostShutdown.Outcome) in
+        let report = { @Sendable (outcome: MachineShutdown) in
             try await response.write(
                 .with {
-                    $0.machine = Covey_V1_ResourceReference(ResourceReference("vm", outcome.machine.metadata.name))
+                    $0.machine = Covey_V1_ResourceReference(ResourceReference("vm", outcome.name))
                     $0.done = outcome.isDone
-                    $0.phase = outcome.machine.status.phase.wire
+                    $0.phase = outcome.phase.wire
+                    if let node = outcome.node { $0.node = node }
+                    if let warning = outcome.warning { $0.warning = warning }
                 })
         }
-        if request.cancel { return try await work.cancel(tell: tell) }
+        if request.cancel { return try await work.cancel(report: report) }
         let limit =
             request.hasDeadline ? .milliseconds(try request.deadline.milliseconds("deadline")) : HostShutdown.limit
-        try await work.stop(within: limit, tell: tell)
+        try await work.stop(within: limit, report: report)
     }
 }

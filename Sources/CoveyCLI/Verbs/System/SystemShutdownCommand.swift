@@ -12,6 +12,9 @@ struct SystemShutdownCommand: Verb {
             boots, unless their --on-host-shutdown is stay-down. covey-machines.service runs this command at every \
             host shutdown. If the host does not shut down, use --cancel to start them again.
 
+            In a cluster, HA VMs are migrated first, unless covey cluster hold is in effect. One that has not left after \
+            half of the time is stopped and replicated a last time. If that fails too, it waits for this host.
+
             Example: covey system shutdown --deadline 60s
             """)
 
@@ -33,10 +36,14 @@ struct SystemShutdownCommand: Verb {
             let columns: [Column<MachineShutdown>] = [
                 Column("NAME") { $0.name },
                 Column("STATE") {
-                    cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
+                    if let node = $0.node { return "migrated to \(node)" }
+                    return cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
                 },
             ]
             try global.printed.list(ends, columns) { $0.name }
+            for end in ends {
+                if let warning = end.warning { Standard.error("warning: vm \(end.name): \(warning)\n") }
+            }
             let left = ends.filter { !$0.isDone }.map(\.name)
             guard !left.isEmpty else { return 0 }
             throw CoveyError(

@@ -1,3 +1,4 @@
+internal import CoveyModel
 internal import CoveySystem
 internal import Synchronization
 
@@ -15,6 +16,12 @@ final class RunSlot: Sendable {
         var isGone = false
         /// Whether the VM has no worker until its next message.
         var isResting = true
+        /// Whether a node of the cluster has changed since ``takeNodesChanged()``.
+        var haveNodesChanged = false
+        /// The hold of a shutdown that could not be stored.
+        var unstoredHold: HostHold?
+        /// What a shutdown without the store needs to know, as it was last read.
+        var lastKnown: (name: String, stopTimeout: Duration, isHighlyAvailable: Bool)?
     }
 
     /// Notified after each turn, and when the guest becomes usable or unusable.
@@ -30,6 +37,13 @@ final class RunSlot: Sendable {
     }
 
     func update(_ change: @Sendable (inout State) -> Void) { current.withLock { change(&$0) } }
+
+    func takeNodesChanged() -> Bool {
+        current.withLock { state in
+            defer { state.haveNodesChanged = false }
+            return state.haveNodesChanged
+        }
+    }
 
     /// Releases the run without stopping its VMM.
     func release() async {
