@@ -35,6 +35,12 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
     /// Where a copy from another node grows. It survives a restart, so that the transfer can continue.
     func downloadPath(_ id: Identifier<Subject>) -> String { "\(root)/.fetch-\(id)" }
 
+    /// The directory of each published artifact.
+    func paths() throws -> [Identifier<Subject>: String] {
+        let ids = fileExists(root) ? try listFolder(root).compactMap { Identifier<Subject>($0) } : []
+        return Dictionary(ids.map { ($0, path($0)) }) { first, _ in first }
+    }
+
     /// Makes an empty staging folder, in place of one that was left behind.
     func stage(_ id: Identifier<Subject>) throws -> String {
         let path = stagingPath(id)

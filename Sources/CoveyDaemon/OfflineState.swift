@@ -235,7 +235,7 @@ package struct OfflineState: Sendable {
                 guard try await snapshot.digest() == copied else {
                     throw CoveyError(.internalError, "verification failed: the new store differs from the old one")
                 }
-                try await filling.publish(move.incarnation, of: snapshot.header)
+                try await filling.publish(move.incarnation, of: snapshot.header, isOutdated: false)
             }
         }
         try faults.reach("move.published")
@@ -274,7 +274,8 @@ package struct OfflineState: Sendable {
             let taken = try await StoreSnapshot(of: store)
             try await taken.pages { restored.keys += $0.count }
             restored.revision = taken.header.revision
-            try await StoreFilling(store).publish(incarnation, of: taken.header, replacing: old.incarnation)
+            try await StoreFilling(store).publish(
+                incarnation, of: taken.header, replacing: old.incarnation, isOutdated: snapshot != nil)
             try await Self.raiseEpochs(in: store)
             try faults.reach("recovery.published")
             try StoreRecord(store: StoreRecord.own, incarnation: incarnation).save(folder)

@@ -83,6 +83,9 @@ package protocol ImageLibrary: Sendable {
     /// The image under an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
     func image(_ id: ImageID) async throws -> StoredImage
 
+    /// The directory of each image on this node.
+    func imagePaths() async throws -> [ImageID: String]
+
     /// Removes an image; idempotent.
     func remove(_ id: ImageID) async throws
 
@@ -151,6 +154,9 @@ package protocol KernelLibrary: Sendable {
     /// The kernel under an id; initramfs and tools disk are made anew where the guest agent has changed.
     /// Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
     func kernel(_ id: KernelID) async throws -> StoredKernel
+
+    /// The directory of each kernel on this node.
+    func kernelPaths() async throws -> [KernelID: String]
 
     /// Removes a kernel; idempotent.
     func remove(_ id: KernelID) async throws

@@ -53,6 +53,7 @@ extension Covey_V1_DrainStep {
     package init(_ model: DrainStep) {
         self.init()
         (vm, tenant, moved) = (model.vm, model.tenant, model.moved)
+        if let name = model.kind { kind = name }
         if let name = model.node { node = name }
         if let cause = model.error { error = Covey_V1_Error(cause) }
     }
@@ -63,6 +64,7 @@ extension DrainStep {
     package init(_ message: Covey_V1_DrainStep) throws(CoveyError) {
         self.init(vm: message.vm, tenant: message.tenant)
         moved = message.moved
+        if message.hasKind { kind = message.kind }
         if message.hasNode { node = message.node }
         if message.hasError { error = try CoveyError(message.error) }
     }

@@ -266,7 +266,7 @@ extension Covey_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a node that has no VMs, volumes or snapshots.
+        /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_RemoveNodeRequest` messages.
@@ -477,7 +477,7 @@ extension Covey_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a node that has no VMs, volumes or snapshots.
+        /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RemoveNodeRequest` message.
@@ -686,7 +686,7 @@ extension Covey_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a node that has no VMs, volumes or snapshots.
+        /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_RemoveNodeRequest` message.
@@ -1314,7 +1314,7 @@ extension Covey_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a node that has no VMs, volumes or snapshots.
+        /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RemoveNodeRequest` message.
@@ -1621,7 +1621,7 @@ extension Covey_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Removes a node that has no VMs, volumes or snapshots.
+        /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_RemoveNodeRequest` message.
@@ -1985,7 +1985,7 @@ extension Covey_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes a node that has no VMs, volumes or snapshots.
+    /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_RemoveNodeRequest` message.
@@ -2320,7 +2320,7 @@ extension Covey_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Removes a node that has no VMs, volumes or snapshots.
+    /// > Removes a node that has no VM, volume, snapshot or replica, and not the last copy of an image or kernel.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -132,7 +132,7 @@ extension Covey_V1_Nodes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_DrainNodeRequest` messages.
@@ -195,7 +195,7 @@ extension Covey_V1_Nodes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
@@ -256,7 +256,7 @@ extension Covey_V1_Nodes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_DrainNodeRequest` message.
@@ -456,7 +456,7 @@ extension Covey_V1_Nodes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
@@ -564,7 +564,7 @@ extension Covey_V1_Nodes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+        /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
@@ -659,7 +659,7 @@ extension Covey_V1_Nodes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+    /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_DrainNodeRequest` message.
@@ -756,7 +756,7 @@ extension Covey_V1_Nodes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Cordons a node and migrates its VMs, one at a time. Cancelling the call lets the current migration finish.
+    /// > Cordons a node and moves its VMs and other data, one at a time. Cancelling the call lets the current move finish.
     ///
     /// - Parameters:
     ///   - message: request message to send.

@@ -108,12 +108,13 @@ package nonisolated struct Covey_V1_DrainNodeRequest: Sendable {
   package init() {}
 }
 
-/// Sent when a VM begins to move, and when it has moved or has to stay.
+/// Sent when a VM or other data begins to move, and when it has moved or has to stay.
 package nonisolated struct Covey_V1_DrainStep: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Its name. A replica has that of its VM.
   package var vm: String = String()
 
   package var tenant: String = String()
@@ -140,12 +141,23 @@ package nonisolated struct Covey_V1_DrainStep: Sendable {
   /// Clears the value of `error`. Subsequent reads from it will return its default value.
   package mutating func clearError() {self._error = nil}
 
+  /// One of `volume`, `snapshot`, `image`, `kernel` and `replica`. Unset for a VM.
+  package var kind: String {
+    get {_kind ?? String()}
+    set {_kind = newValue}
+  }
+  /// Returns true if `kind` has been explicitly set.
+  package var hasKind: Bool {self._kind != nil}
+  /// Clears the value of `kind`. Subsequent reads from it will return its default value.
+  package mutating func clearKind() {self._kind = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _node: String? = nil
   fileprivate var _error: Covey_V1_Error? = nil
+  fileprivate var _kind: String? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -313,7 +325,7 @@ nonisolated extension Covey_V1_DrainNodeRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_DrainStep: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DrainStep"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}vm\0\u{1}tenant\0\u{1}node\0\u{1}moved\0\u{1}error\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}vm\0\u{1}tenant\0\u{1}node\0\u{1}moved\0\u{1}error\0\u{1}kind\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -326,6 +338,7 @@ nonisolated extension Covey_V1_DrainStep: SwiftProtobuf.Message, SwiftProtobuf._
       case 3: try { try decoder.decodeSingularStringField(value: &self._node) }()
       case 4: try { try decoder.decodeSingularBoolField(value: &self.moved) }()
       case 5: try { try decoder.decodeSingularMessageField(value: &self._error) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self._kind) }()
       default: break
       }
     }
@@ -351,6 +364,9 @@ nonisolated extension Covey_V1_DrainStep: SwiftProtobuf.Message, SwiftProtobuf._
     try { if let v = self._error {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
     } }()
+    try { if let v = self._kind {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -360,6 +376,7 @@ nonisolated extension Covey_V1_DrainStep: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs._node != rhs._node {return false}
     if lhs.moved != rhs.moved {return false}
     if lhs._error != rhs._error {return false}
+    if lhs._kind != rhs._kind {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -106,6 +106,8 @@ package struct ImageStore: ImageLibrary {
         }
     }
 
+    package func imagePaths() async throws -> [ImageID: String] { try await pool.run { _ in try folder.paths() } }
+
     package func sweep(keeping: Set<ImageID>) async throws -> [String] {
         let removed = try await pool.run { _ in try folder.sweep(keeping: keeping) { turns.isTaken($0) } }
         // What is half here of an image that is still to come is gone on with.

@@ -66,6 +66,8 @@ package struct KernelStore: KernelLibrary {
         }
     }
 
+    package func kernelPaths() async throws -> [KernelID: String] { try await pool.run { _ in try folder.paths() } }
+
     package func sweep(keeping: Set<KernelID>) async throws -> [String] {
         try await pool.run { _ in try folder.sweep(keeping: keeping) { turns.isTaken($0) } }
     }

@@ -7,6 +7,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case quotas
     case access
     case tasks
+    case inventory
     /// Changing the failover options of an existing VM, and limiting the age of a replica.
     case failoverOptions = "failover-options"
 

@@ -70,11 +70,18 @@ package struct MachineMove: Hashable, Codable, Sendable {
         volumes = machine.spec.volumeIDs
         self.run = run
     }
+
+    /// A move that a restore has found.
+    package init(number: Int64, at: Timestamp, hasCopy: Bool, volumes: [VolumeID] = [], run: Int64? = nil) {
+        (self.number, self.at, self.hasCopy, self.volumes, self.run) = (number, at, hasCopy, volumes, run)
+    }
 }
 
-/// What a drain reports about one VM.
+/// What a drain reports about one VM, or other data.
 package struct DrainStep: Hashable, Codable, Sendable {
-    /// The VM's name.
+    /// The name of a ``DataKind``; nil for a VM.
+    package var kind: String?
+    /// Its name. A replica has that of its VM.
     package var vm: String
     /// Its tenant.
     package var tenant: String

@@ -128,12 +128,20 @@ package struct LogChunk: Hashable, Sendable {
 package struct Leak: Hashable, Codable, Sendable {
     /// Names it in a purge.
     package var id: String
-    /// `process`, `cgroup`, `file`, `folder` or `record`.
+    /// What it is, such as `process`, `folder`, `volume`, `image` or `record`.
     package var kind: String
     /// The path, pid or key.
     package var name: String
     /// Why it is left alone.
     package var reason: String
+    /// What the data belonged to, such as `vm db`; nil if that is not known.
+    package var resource: String?
+    /// The tenant of that resource.
+    package var tenant: String?
+    /// When the data was last written.
+    package var modifiedAt: Timestamp?
+    /// The disk space that it takes.
+    package var size: ByteCount?
 
     /// Makes a leak.
     package init(id: String, kind: String, name: String, reason: String) {

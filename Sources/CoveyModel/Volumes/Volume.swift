@@ -75,6 +75,8 @@ package struct VolumeStatus: Hashable, Codable, Sendable {
     package var state: ArtifactState
     /// The node whose disk holds it.
     package var node: NodeID?
+    /// Grows with each move to another node; nil before the first.
+    package var generation: Int64?
     /// Its size on the node.
     package var size: ByteCount?
     /// Bytes that it takes on the node's disk.

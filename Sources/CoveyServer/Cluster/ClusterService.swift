@@ -67,8 +67,8 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         guard node.metadata.id != context.settings.node else {
             throw CoveyError(.conflict, "node \(node.metadata.name) is this host", remedy: "use covey cluster leave")
         }
-        try await remove(node, isLost: request.force)
-        return .init()
+        let lost = try await remove(node, isLost: request.force)
+        return .with { $0.lost = lost }
     }
 
     func hold(request: Covey_V1_HoldClusterRequest, context call: ServerContext) async throws
@@ -95,6 +95,10 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
                 retryable: false)
         }
         status.warnings = Self.warnings(status) + context.storeConditions().filter { $0.state == .no }.map(\.message)
+        if let awaited = try await context.repositories.restores.awaited(), !awaited.isEmpty {
+            let wait = Restores.waiting(for: awaited)
+            status.warnings.append("\(wait.message); \(wait.remedy ?? "")")
+        }
         if let end = try await context.repositories.fencing.holdEnd() {
             status.warnings.append("no VM fails over until \(end); covey cluster hold 0s ends that")
         }
@@ -176,7 +180,9 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         return .init()
     }
 
-    private func remove(_ node: Node, isLost: Bool = false) async throws {
+    /// Returns what was lost with the node.
+    @discardableResult
+    private func remove(_ node: Node, isLost: Bool = false) async throws -> [String] {
         let (id, name) = (node.metadata.id, node.metadata.name)
         let isSilent = try await !context.silent(among: [id]).isEmpty
         guard try isSilent || host().identity != nil else {
@@ -187,16 +193,20 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
                 .conflict, "node \(name) is the cluster's only voter",
                 remedy: "add nodes until there are three voters, or keep it as a cluster of one")
         }
+        if isLost, isSilent { try await context.repositories.restores.excuse(id) }
+        try await context.repositories.restores.requireFinished()
         if isLost { try await FailoverOverrides(context: context).evacuate(node) }
         let removal = NodeRemoval(node, from: context.repositories, isLost: isLost)
         try await removal.check(isSilent: isSilent)
         try await host().removeMember(of: node)
-        try await removal.perform()
+        return try await removal.perform()
     }
 
     /// The records of a joining host are replaced by the cluster's.
     private func checkEmpty(_ node: Node) async throws {
-        do { try await NodeRemoval(node, from: context.repositories).check(isSilent: false) } catch let error
+        do {
+            try await NodeRemoval(node, from: context.repositories).check(isSilent: false, ignoring: [.image, .kernel])
+        } catch let error
             as CoveyError
             where error.code == .conflict
         {

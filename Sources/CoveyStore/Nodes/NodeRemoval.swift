@@ -2,6 +2,9 @@ package import CoveyModel
 
 /// Takes a node out of the store. It refuses while anything that a user has not deleted would be lost.
 package struct NodeRemoval: Sendable {
+    /// How many things a refusal names.
+    private static let listed = 20
+
     private let repositories: Repositories
     private let node: Node
     private let isLost: Bool
@@ -19,31 +22,47 @@ package struct NodeRemoval: Sendable {
 
     /// Errors: ``ErrorCode/conflict`` naming what is still on the node.
     ///
-    /// - Parameter isSilent: Whether it can no longer finish deletions, which then count as done.
-    package func check(isSilent: Bool) async throws {
-        let held = try await contents().filter { !isSilent || !$0.isDeleting }.map(\.name)
+    /// - Parameters:
+    ///   - isSilent: Whether it can no longer finish deletions, which then count as done.
+    ///   - ignored: The kinds of data that may stay.
+    package func check(isSilent: Bool, ignoring ignored: Set<DataKind> = []) async throws {
+        let (items, unreadable) = try await repositories.inventories.contents(of: id)
+        let held =
+            unreadable.map { "the unreadable record \($0.key)" }
+            + items.filter { isLastCopy($0) && !ignored.contains($0.kind) && !(isSilent && isGivenUp($0)) }.map(\.text)
         guard !held.isEmpty else { return }
-        let more = held.count > 5 ? " and \(held.count - 5) more" : ""
+        let more = held.count > Self.listed ? " and \(held.count - Self.listed) more" : ""
         throw CoveyError(
-            .conflict, "node \(node.metadata.name) still has \(held.prefix(5).joined(separator: ", "))\(more)",
+            .conflict,
+            "node \(node.metadata.name) still has \(held.prefix(Self.listed).joined(separator: ", "))\(more)",
             remedy: isLost
                 ? "remove the protection first: covey vm protect --off NAME"
                 : "move them with covey node drain, or delete them; if the host is off for good, add --force",
             resource: ResourceReference("node", node.metadata.name))
     }
 
-    /// Removes the node after ``check(isSilent:)``; it can be repeated after a failure.
-    package func perform() async throws {
+    /// Removes the node after ``check(isSilent:ignoring:)``; it can be repeated after a failure.
+    ///
+    /// - Returns: What was lost with it, such as `volume data`.
+    @discardableResult
+    package func perform() async throws -> [String] {
         // From here on its daemon cannot write for a VM.
         try await repositories.nodes.raiseEpoch(of: id)
         for run in try await repositories.runs.list(id).items {
             try await repositories.runs.finish(id, run.machine, generation: run.generation)
         }
-        for item in try await contents() where item.isDeleting { try await item.remove() }
-        try await disownArtifacts()
+        let items = try await repositories.inventories.contents(of: id).items
+        for item in items { try await release(item) }
+        try await disownFailedArtifacts()
+        try await repositories.inventories.publish(artifacts: [], of: id)
+        for transfer in try await repositories.transfers.list().items
+        where transfer.source == id || transfer.target == id && transfer.state != .arrived {
+            try await repositories.transfers.remove(transfer)
+        }
         let gone = CoveyError(.unavailable, "node \(node.metadata.name) has been removed", retryable: false)
         for operation in try await repositories.operations.indexed(KeySpace.operations(id)).operations {
-            let succeeds = [.deleteMachine, .deleteVolume, .deleteSnapshot].contains(operation.record.spec.kind)
+            let succeeds = [.deleteMachine, .deleteVolume, .deleteSnapshot, .deleteImage, .deleteKernel].contains(
+                operation.record.spec.kind)
             try await repositories.operations.updateStatus(operation.record.id) { status in
                 (status.state, status.error) = succeeds ? (.succeeded, nil) : (.failed, gone)
             }
@@ -60,46 +79,57 @@ package struct NodeRemoval: Sendable {
             for key in keys + own { draft.delete(key) }
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
+        return items.filter { isLastCopy($0) && !$0.isDeleting }.map { item in
+            item.text + (item.tenant == "\(Tenant.standard)" ? "" : " of tenant \(item.tenant)")
+                + (item.isRepeatable ? " (it is fetched from its source when a VM needs it)" : "")
+        }
     }
 
-    private struct Item {
-        let name: String
-        let isDeleting: Bool
-        let remove: () async throws -> Void
+    private func isLastCopy(_ item: Inventories.Content) -> Bool { item.otherHolders.isEmpty && !item.isBuiltIn }
+
+    private func isGivenUp(_ item: Inventories.Content) -> Bool { item.isDeleting || isLost && !item.isProtected }
+
+    private func release(_ item: Inventories.Content) async throws {
+        guard isGivenUp(item) || !isLastCopy(item) else { return }
+        switch item.kind {
+        case .vm: if let id = MachineID(item.id) { try await repositories.machines.remove(id) }
+        case .volume: if let id = VolumeID(item.id) { try await repositories.volumes.remove(id) }
+        case .snapshot: if let id = SnapshotID(item.id) { try await repositories.snapshots.remove(id) }
+        case .image where item.isDeleting: if let id = ImageID(item.id) { try await repositories.images.remove(id) }
+        case .kernel where item.isDeleting: if let id = KernelID(item.id) { try await repositories.kernels.remove(id) }
+        case .image, .kernel:
+            // A node of an older version may have a copy that it has not reported.
+            let isKnown = try await repositories.nodes.list().items.allSatisfy {
+                $0.metadata.id == id || $0.status.features.contains(ClusterFeature.inventory.rawValue)
+            }
+            let present = try await repositories.nodes.present()
+            try await repositories.inventories.assign(
+                item.kind, item.id, to: item.otherHolders.first(where: present.contains) ?? item.otherHolders.first,
+                loss: isKnown && isLastCopy(item) && !item.isRepeatable ? .dataMissing(item.kind, item.name) : nil)
+        case .replica:
+            guard let machine = MachineID(item.id) else { return }
+            _ = try await ifFound {
+                try await repositories.machines.updateStatus(machine) { [id, now = core.now()] status in
+                    guard status.replica?.node == id else { return }
+                    status.replica = nil
+                    status.conditions.set(
+                        Condition(
+                            type: Condition.replicated, state: .no, reason: "NodeRemoved",
+                            message: "the node of its replica was removed", since: now))
+                }
+            }
+        }
     }
 
-    private func contents() async throws -> [Item] {
-        let (machines, volumes, snapshots) = (repositories.machines, repositories.volumes, repositories.snapshots)
-        let bound = try await machines.list(node: id)
-        var items = bound.setAside.map { Item(name: "the unreadable record \($0.key)", isDeleting: false) {} }
-        items += bound.items.map { machine in
-            Item(
-                name: "vm \(machine.metadata.name)",
-                isDeleting: machine.spec.deleting || isLost && !machine.spec.protected
-            ) {
-                try await machines.remove(machine.metadata.id)
-            }
+    /// They have no data, but their records must not name a node that is gone.
+    private func disownFailedArtifacts() async throws {
+        for image in try await repositories.images.list().items
+        where image.status.node == id && image.status.state == .failed {
+            try await repositories.inventories.assign(.image, "\(image.metadata.id)", to: nil)
         }
-        items += try await volumes.list().items.filter { $0.status.node == id }.map { volume in
-            Item(name: "volume \(volume.metadata.name)", isDeleting: volume.spec.deleting || isLost) {
-                try await volumes.remove(volume.metadata.id)
-            }
-        }
-        items += try await snapshots.list().items.filter { $0.status.node == id }.map { snapshot in
-            Item(name: "snapshot \(snapshot.metadata.name)", isDeleting: snapshot.spec.deleting || isLost) {
-                try await snapshots.remove(snapshot.metadata.id)
-            }
-        }
-        return items
-    }
-
-    /// A node that has a copy of an image or kernel without an owner takes it over.
-    private func disownArtifacts() async throws {
-        for image in try await repositories.images.list().items where image.status.node == id {
-            try await repositories.images.updateStatus(image.metadata.id) { $0.node = nil }
-        }
-        for kernel in try await repositories.kernels.list().items where kernel.status.node == id {
-            try await repositories.kernels.updateStatus(kernel.metadata.id) { $0.node = nil }
+        for kernel in try await repositories.kernels.list().items
+        where kernel.status.node == id && kernel.status.state == .failed {
+            try await repositories.inventories.assign(.kernel, "\(kernel.metadata.id)", to: nil)
         }
     }
 }

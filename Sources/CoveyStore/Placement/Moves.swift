@@ -40,6 +40,8 @@ package struct Moves: Sendable {
     ///
     /// - Parameter isConfirmed: Whether an operator says that the host is off, in which case stopped ones leave too.
     package func stranded(on node: NodeID, isConfirmed: Bool) async throws -> [VirtualMachine] {
+        // Restored records may name the wrong node and an outdated replica.
+        if try await Restores(core: core).isPending() { return [] }
         let held = try await Reservations(core: core).list(KeySpace.reservations(node))[node] ?? []
         let running = Set(held.filter(\.isRunning).map(\.machine))
         return try await Machines(core).list(node: node).items.filter { machine in
@@ -157,7 +159,7 @@ package struct Moves: Sendable {
         }
         try await placements.assign(&loaded, to: target, &draft)
         for var volume in volumes {
-            volume.status.node = target
+            volume.status.move(to: target, at: core.now())
             draft.expect(volume.specEntry)
             draft.replace(
                 volume.statusEntry, try Volume.statusFormat.encode(volume.status, over: volume.statusEntry.value))

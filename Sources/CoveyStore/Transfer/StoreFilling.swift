@@ -60,16 +60,20 @@ package struct StoreFilling: Sendable {
     ///   - incarnation: The new lineage.
     ///   - origin: What the keys were taken from.
     ///   - replaced: The lineage of what was there before; nil where nobody kept state in it.
-    package func publish(_ incarnation: String, of origin: BackupHeader, replacing replaced: String? = nil) async throws
-    {
+    ///   - isOutdated: Whether the keys may be older than the nodes' data. A cluster then waits for ``Restores``.
+    package func publish(
+        _ incarnation: String, of origin: BackupHeader, replacing replaced: String? = nil, isOutdated: Bool = true
+    ) async throws {
+        let waits = try await store.get(KeySpace.cluster) != nil && isOutdated
         var ancestors = origin.ancestors + [origin.incarnation]
         if let replaced, !ancestors.contains(replaced) { ancestors.append(replaced) }
         ancestors = ancestors.suffix(KeySpace.mostAncestors)
         try await settled(
-            Transaction(success: [
-                .put(.incarnation, Array(incarnation.utf8)),
-                .put(KeySpace.ancestors, Array(ancestors.joined(separator: "\n").utf8)), .delete(KeySpace.filling),
-            ]))
+            Transaction(
+                success: [
+                    .put(.incarnation, Array(incarnation.utf8)),
+                    .put(KeySpace.ancestors, Array(ancestors.joined(separator: "\n").utf8)), .delete(KeySpace.filling),
+                ] + (waits ? [.put(KeySpace.restored, Array(incarnation.utf8))] : [])))
     }
 
     /// Says in a store that its state lives elsewhere; nobody opens it from then on.

@@ -55,6 +55,8 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
 
     package func collect() async throws {}
 
+    package func imagePaths() async throws -> [ImageID: String] { [:] }
+
     package func remove(_ id: ImageID) async throws {}
 
     package func release(_ source: ImageSpec.Source) async throws {}
@@ -74,6 +76,8 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
             drivers: [KernelDriver(name: "virtio_pci", presence: .module)], elf: tools,
             initramfs: tools, tools: tools, allocated: .mebibytes(1))
     }
+
+    package func kernelPaths() async throws -> [KernelID: String] { [:] }
 
     package func remove(_ id: KernelID) async throws {}
 
