@@ -1,6 +1,8 @@
+internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyQEMU
+internal import CoveySystem
 internal import CoveyVMM
 
 /// What a starting daemon stores about its node.
@@ -43,6 +45,12 @@ struct NodeReport {
             status.address = membership.address
             status.voter = membership.votes(with: member)
             status.etcd = member?.votingEndpoint
+            if membership.store == nil {
+                // A worker can run without etcd.
+                status.etcdVersion = try? await BlockingPool().run {
+                    try EtcdVersion(ofBinary: EtcdMember.defaultProgram).text
+                }
+            }
         }
         let metadata = Metadata<Node>(
             id: identity.node, name: name, tenant: Tenant.standard.description, createdAt: now)

@@ -46,6 +46,24 @@ import Testing
         #expect(Voters.next([node(1, voter: true), node(2), node(3)], present: [nodeID(1), nodeID(2)]) == nil)
     }
 
+    @Test("only nodes whose etcd can join become voters, and one that was chosen before is a worker again")
+    func etcdVersions() {
+        var nodes = [node(1, voter: true), node(2), node(3), node(4)]
+        nodes[0].status.etcd = "0.0.0.1:7445"
+        for (index, version) in ["3.5.16", "3.4.23", "3.6.0", "3.7.1"].enumerated() {
+            nodes[index].status.etcdVersion = version
+        }
+        let present = Set((1...4).map(nodeID))
+        #expect(nodes.map { Voters.obstacle(for: $0, among: nodes) != nil } == [false, true, false, true])
+        #expect(
+            Voters.obstacle(for: nodes[1], among: nodes)?.contains("3.4.23 cannot join a cluster of etcd 3.5") == true)
+        #expect(Voters.next(nodes, present: present) == nil)
+        nodes[3].status.etcdVersion = nil
+        #expect(Voters.next(nodes, present: present) ?? (nodeID(0), false) == (nodeID(3), true))
+        nodes[1].spec.voter = true
+        #expect(Voters.next(nodes, present: present) ?? (nodeID(0), true) == (nodeID(2), false))
+    }
+
     @Test("a cluster is shrinking until its surplus voter has become a worker, and not while it grows")
     func shrinking() {
         var two = [node(1, voter: true), node(2, voter: true)]

@@ -43,6 +43,7 @@ extension Covey_V1_Node {
         status.features = model.status.features
         if let address = model.status.httpAddress { status.httpAddress = Covey_V1_NodeAddress(address) }
         if let endpoint = model.status.etcd { status.etcd = endpoint }
+        if let version = model.status.etcdVersion { status.etcdVersion = version }
         spec = Covey_V1_NodeSpec(model.spec)
     }
 }
@@ -93,6 +94,7 @@ extension Node {
         status.features = message.status.features
         if message.status.hasHTTPAddress { status.httpAddress = try NodeAddress(message.status.httpAddress) }
         if message.status.hasEtcd { status.etcd = message.status.etcd }
+        if message.status.hasEtcdVersion { status.etcdVersion = message.status.etcdVersion }
         spec = NodeSpec(message.spec)
     }
 }

@@ -552,6 +552,16 @@ package nonisolated struct Covey_V1_NodeStatus: @unchecked Sendable {
   /// Clears the value of `httpAddress`. Subsequent reads from it will return its default value.
   package mutating func clearHTTPAddress() {_uniqueStorage()._httpAddress = nil}
 
+  /// The version of its etcd binary when the daemon started.
+  package var etcdVersion: String {
+    get {_storage._etcdVersion ?? String()}
+    set {_uniqueStorage()._etcdVersion = newValue}
+  }
+  /// Returns true if `etcdVersion` has been explicitly set.
+  package var hasEtcdVersion: Bool {_storage._etcdVersion != nil}
+  /// Clears the value of `etcdVersion`. Subsequent reads from it will return its default value.
+  package mutating func clearEtcdVersion() {_uniqueStorage()._etcdVersion = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1190,7 +1200,7 @@ nonisolated extension Covey_V1_DriverFacts: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0\u{1}features\0\u{3}http_address\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}instance\0\u{1}architecture\0\u{3}kernel_release\0\u{1}cpus\0\u{3}memory_bytes\0\u{1}version\0\u{1}drivers\0\u{1}conditions\0\u{2}\u{c}disks\0\u{4}d\u{1}boot_id\0\u{4}X\u{4}disk_bytes\0\u{3}has_networks\0\u{1}address\0\u{1}reserved\0\u{1}machines\0\u{1}voter\0\u{1}etcd\0\u{1}features\0\u{3}http_address\0\u{4}\u{c}etcd_version\0")
 
   fileprivate class _StorageClass {
     var _instance: String = String()
@@ -1212,6 +1222,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
     var _etcd: String? = nil
     var _features: [String] = []
     var _httpAddress: Covey_V1_NodeAddress? = nil
+    var _etcdVersion: String? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1241,6 +1252,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       _etcd = source._etcd
       _features = source._features
       _httpAddress = source._httpAddress
+      _etcdVersion = source._etcdVersion
     }
   }
 
@@ -1278,6 +1290,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         case 406: try { try decoder.decodeSingularStringField(value: &_storage._etcd) }()
         case 407: try { try decoder.decodeRepeatedStringField(value: &_storage._features) }()
         case 408: try { try decoder.decodeSingularMessageField(value: &_storage._httpAddress) }()
+        case 420: try { try decoder.decodeSingularStringField(value: &_storage._etcdVersion) }()
         default: break
         }
       }
@@ -1347,6 +1360,9 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
       try { if let v = _storage._httpAddress {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 408)
       } }()
+      try { if let v = _storage._etcdVersion {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 420)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1375,6 +1391,7 @@ nonisolated extension Covey_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf.
         if _storage._etcd != rhs_storage._etcd {return false}
         if _storage._features != rhs_storage._features {return false}
         if _storage._httpAddress != rhs_storage._httpAddress {return false}
+        if _storage._etcdVersion != rhs_storage._etcdVersion {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -2,19 +2,22 @@ internal import CoveyModel
 internal import CoveySystem
 
 /// The release series of an etcd binary, and the flags whose names depend on it.
-struct EtcdVersion: Sendable {
+package struct EtcdVersion: Sendable {
+    /// Such as `3.5.16`.
+    package let text: String
     private let series: [Int]
 
     /// Parses the output of `etcd --version`; nil if it has no version.
     init?(output: String) {
         let prefix = "etcd Version: "
         guard let line = output.split(separator: "\n").first(where: { $0.hasPrefix(prefix) }) else { return nil }
-        series = line.dropFirst(prefix.count).split(separator: ".").prefix(2).compactMap { Int($0) }
+        text = String(line.dropFirst(prefix.count))
+        series = text.split(separator: ".").prefix(2).compactMap { Int($0) }
         guard series.count == 2 else { return nil }
     }
 
     /// Runs the binary; blocks. Errors: ``ErrorCode/notFound``, ``ErrorCode/unsupported`` if it prints no version.
-    init(ofBinary path: String) throws {
+    package init(ofBinary path: String) throws {
         guard fileExists(path) else {
             throw CoveyError(
                 .notFound, "etcd is not installed: there is no \(path)", remedy: "apt-get install etcd-server")

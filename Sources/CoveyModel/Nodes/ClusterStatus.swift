@@ -54,16 +54,41 @@ package enum Voters {
         nodes.count(where: \.status.voter) > count(for: nodes.count)
     }
 
+    /// Why a worker's etcd cannot join the voters', and what to do; nil if it can, or if a version is unknown.
+    ///
+    /// The cluster runs at the release series of its oldest member, and admits that series and the next one.
+    package static func obstacle(for node: Node, among nodes: [Node]) -> String? {
+        let members = nodes.filter { $0.status.etcd != nil }.compactMap { series($0.status.etcdVersion) }
+        guard !node.status.voter, let own = series(node.status.etcdVersion), let cluster = members.min(by: <),
+            own != cluster, own != (cluster.0, cluster.1 + 1)
+        else { return nil }
+        let needed = "\(cluster.0).\(cluster.1)"
+        return
+            "node \(node.metadata.name) cannot become a voter: its etcd \(node.status.etcdVersion ?? "") cannot join "
+            + "a cluster of etcd \(needed); install etcd \(needed) there and restart its daemon"
+    }
+
+    private static func series(_ version: String?) -> (Int, Int)? {
+        let numbers = (version ?? "").split(separator: ".").prefix(2).compactMap { UInt16($0) }
+        return numbers.count == 2 ? (Int(numbers[0]), Int(numbers[1])) : nil
+    }
+
     /// The next change of a node's role; nil if none is due. Changes are made one at a time, and only while every
     /// voter is present, so that none can cost the quorum.
     package static func next(_ nodes: [Node], present: Set<NodeID>) -> (node: NodeID, isVoter: Bool)? {
         let byAge = nodes.sorted { ($0.metadata.createdAt, $0.metadata.id) < ($1.metadata.createdAt, $1.metadata.id) }
         let (voters, wanted) = (byAge.filter(\.spec.voter), count(for: nodes.count))
+        // It would stay "becoming voter", and hold up every other change.
+        if let stuck = voters.first(where: { obstacle(for: $0, among: nodes) != nil }) {
+            return (stuck.metadata.id, false)
+        }
         guard nodes.allSatisfy({ $0.status.address != nil && $0.spec.voter == $0.status.voter }),
             voters.allSatisfy({ present.contains($0.metadata.id) })
         else { return nil }
         if voters.count > wanted { return voters.last.map { ($0.metadata.id, false) } }
-        let workers = byAge.filter { !$0.spec.voter && present.contains($0.metadata.id) }
+        let workers = byAge.filter {
+            !$0.spec.voter && present.contains($0.metadata.id) && obstacle(for: $0, among: nodes) == nil
+        }
         guard voters.count < wanted, voters.count + workers.count >= wanted else { return nil }
         return workers.first.map { ($0.metadata.id, true) }
     }

@@ -82,6 +82,8 @@ package struct NodeStatus: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var voter = false
     /// The client endpoint of its etcd member.
     package var etcd: String?
+    /// The version of its etcd binary when the daemon started; nil if it has none, or did not say.
+    package var etcdVersion: String?
     /// Where it serves HTTP; nil is nowhere.
     package var httpAddress: NodeAddress?
     /// The names of its ``ClusterFeature``s, which may include ones that this version does not know.

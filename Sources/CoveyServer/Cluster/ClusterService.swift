@@ -227,6 +227,11 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
             }
             found.append("node \(node.metadata.name) takes no new VMs: \(trouble.message)")
         }
+        found += status.nodes.compactMap { Voters.obstacle(for: $0, among: status.nodes) }
+        found += status.nodes.flatMap { node in
+            node.status.conditions.filter { $0.type == "NetworksReady" && $0.state == .no }
+                .map { "node \(node.metadata.name): \($0.message)" }
+        }
         let features = Set(status.nodes.flatMap(\.status.features))
         for node in status.nodes {
             let missing = features.subtracting(node.status.features).sorted().joined(separator: ", ")
