@@ -10,6 +10,8 @@ package struct OfflineActions: Sendable {
     package var move: @Sendable (OfflineRoot, _ target: String?) async throws -> MovedState
     /// Takes back what a root has changed of its host. Returns what was done, for people.
     package var uninstall: @Sendable (OfflineRoot) async throws -> [String]
+    /// Stores a node's new address, and those of its voters if any are given. Returns its previous one.
+    package var setAddress: @Sendable (OfflineRoot, NodeAddress, _ voters: [NodeAddress]) async throws -> NodeAddress
 
     /// Looks at a root and its host, whether or not its daemon runs.
     package var examine: @Sendable (HostQuestion) async -> [Finding]
@@ -21,12 +23,14 @@ package struct OfflineActions: Sendable {
         restore: @escaping @Sendable (OfflineRoot, _ file: String?, _ replaces: Bool) async throws -> RestoredState,
         move: @escaping @Sendable (OfflineRoot, _ target: String?) async throws -> MovedState,
         uninstall: @escaping @Sendable (OfflineRoot) async throws -> [String],
+        setAddress: @escaping @Sendable (OfflineRoot, NodeAddress, [NodeAddress]) async throws -> NodeAddress,
         examine: @escaping @Sendable (HostQuestion) async -> [Finding],
         repair: @escaping @Sendable (Repair) async throws -> Void
     ) {
         self.restore = restore
         self.move = move
         self.uninstall = uninstall
+        self.setAddress = setAddress
         self.examine = examine
         self.repair = repair
     }

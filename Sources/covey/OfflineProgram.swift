@@ -30,6 +30,7 @@ enum OfflineProgram {
             return MovedState(from: report.from, to: report.to, incarnation: report.incarnation)
         },
         uninstall: { try await HostChanges(state: $0.state, machines: $0.machines, run: $0.run).takeBack() },
+        setAddress: { try await NodeRelocation.set($1, voters: $2, state: $0.state) },
         examine: { await examine($0) },
         repair: { repair in
             try await BlockingPool("covey-doctor").run { try repair.carryOut(allowVMTraffic: FirewallCheck.repair) }

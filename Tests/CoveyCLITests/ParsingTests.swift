@@ -35,7 +35,7 @@ import Testing
         ["task", "run", "busybox", "--", "true"], ["task", "ls"], ["task", "inspect", "t"], ["task", "logs", "t"],
         ["task", "wait", "t"], ["task", "cancel", "t"], ["task", "retry", "t"], ["task", "cp", "t", "."],
         ["task", "rm", "t"],
-        ["cluster", "rotate-ca"], ["cluster", "hold", "15m"],
+        ["cluster", "rotate-ca"], ["cluster", "hold", "15m"], ["cluster", "set-address", "192.0.2.1"],
         ["node", "rm", "a"], ["cluster", "init", "--advertise", "10.0.0.1"],
         ["cluster", "join", "--advertise", "10.0.0.2", "--token", "-"], ["cluster", "leave"], ["cluster", "status"],
         ["cluster", "backup", "/tmp/b"], ["cluster", "restore", "/tmp/b"], ["cluster", "token", "create"],

@@ -17,6 +17,7 @@ struct MembershipTransition {
     func finish() async throws -> Membership? {
         let files = files
         guard var membership = try await pool.run({ try files.load() }) else { return nil }
+        if membership.phase != .leaving { try NodeRelocation.check(membership.address) }
         switch membership.phase {
         case .member: return membership
         case .forming:

@@ -100,11 +100,12 @@ package final class EtcdMember: Sendable {
             try folder.prepare()
             if let authority = settings.authority { try MemberCertificates(folder).adopt(authority) }
         }
-        let record = try await pool.run { try folder.load() ?? Self.make(settings, folder) }
+        let record = try await relocated(pool.run { try folder.load() ?? Self.make(settings, folder) })
         try await keep(record)
         try await pool.run { [self] in _ = try certificates(record.host).ensure(now: Date()) }
         guard record.step == .voting else {
             if record.step == .removed { note("member", MemberLife.removal(folder.path)) }
+            if record.step == .learner { try await announceAddress() }
             return folder.address(record)
         }
         if try await isRunning() {
@@ -116,7 +117,7 @@ package final class EtcdMember: Sendable {
         } else {
             try await spawn()
         }
-        try await relocate()
+        try await announceAddress()
         return folder.address(try await stored())
     }
 
@@ -270,24 +271,34 @@ package final class EtcdMember: Sendable {
         try await supervisor.forget(process)
     }
 
-    /// Moves it to the address that the configuration says. A member alone may go anywhere; the others learn of it.
-    private func relocate() async throws {
-        let record = try await stored()
+    /// The record with the address of the settings. A member at another one is stopped: the host may have lost that.
+    private func relocated(_ record: MemberRecord) async throws -> MemberRecord {
         guard let listen = settings.listen, listen.host != record.host || listen.port != record.clientPort else {
-            return
+            return record
         }
+        try await stop()
+        var moved = record
+        (moved.host, moved.clientPort, moved.peerPort) = (listen.host, listen.port, listen.port + 1)
+        moved.isMoving = true
+        return moved
+    }
+
+    /// Updates the peer URL of a member that has moved: through the others if they have a quorum, or else through itself.
+    private func announceAddress() async throws {
+        let record = try await stored()
+        guard record.isMoving == true else { return }
         let own = EtcdAdministration(record.near, tls: folder.tls)
         defer { own.close() }
-        var moved = record
-        moved.host = listen.host
-        moved.clientPort = listen.port
-        moved.peerPort = listen.port + 1
-        try await eventually("waiting for the etcd member") { try await own.settle() }
-        try await own.update(try await own.status().id, peer: moved.peer)
-        try await pool.run { [self] in _ = try certificates(listen.host).ensure(now: Date()) }
-        try await stop()
-        try await keep(moved)
-        try await spawn()
+        try await eventually("announcing the etcd member's address") { [self] in
+            if let id = record.id, record.hasOthers {
+                do {
+                    return try await withVoter(record) { voter, _ in try await voter.update(id, peer: record.peer) }
+                } catch is CoveyError {}
+            }
+            try await own.settle()
+            try await own.update(try await own.status().id, peer: record.peer)
+        }
+        try await change { $0.isMoving = nil }
     }
 
     /// Waits until something is done without a failure, at most half a minute.

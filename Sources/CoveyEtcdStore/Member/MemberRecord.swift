@@ -40,6 +40,8 @@ package struct MemberRecord: Hashable, Codable, Sendable {
     package var others: [String]?
     /// The digest of the authorities that it was started with; nil where it never was.
     package var trusted: String?
+    /// True from a change of its address until its cluster has the new peer URL.
+    package var isMoving: Bool?
 
     /// A member that was not seen yet.
     package init(

@@ -46,10 +46,12 @@ private struct ForwardingEntry: Hashable {
 
 /// One VXLAN device for each network, on its bridge. It learns nothing: frames go only where the store says.
 extension HostLinks {
-    /// Removes the devices of networks that are no longer carried.
+    /// Removes the devices of networks that are no longer carried, and those with a former address of the node.
     mutating func removeTunnels(_ links: [HostLink], besides state: NetworkState) throws {
         let wanted = state.overlay == nil ? [] : state.networks.map { names.tunnel($0.id) }
-        for link in links where names.isTunnel(link) && !wanted.contains(link.name) { try remove(link) }
+        for link in links where names.isTunnel(link) {
+            if !wanted.contains(link.name) || link.tunnelSource != state.overlay?.local.octets { try remove(link) }
+        }
     }
 
     mutating func ensureTunnel(_ network: HostedNetwork, on bridge: Int32, _ overlay: Overlay) throws {
@@ -91,12 +93,13 @@ extension HostLinks {
 extension NetlinkMessage {
     /// The attributes are `IFLA_VXLAN_…` of linux/if_link.h. The VNI is the part of the id that also names the bridge.
     fileprivate static func newTunnel(_ name: String, network: NetworkID, from local: IPAddress) -> NetlinkMessage {
-        let (id, local4, learning, port, local6): (UInt16, UInt16, UInt16, UInt16, UInt16) = (1, 4, 7, 15, 17)
+        let (id, learning, port): (UInt16, UInt16, UInt16) = (1, 7, 15)
+        let source = local.isVersion6 ? LinkAttribute.vxlanLocal6 : LinkAttribute.vxlanLocal
         var message = NetlinkMessage(
             type: RouteType.newLink, flags: [.create, .exclusive, .acknowledge], header: linkHeader(index: 0))
         message.add(LinkAttribute.name, text: name)
         let settings = [
-            (id, UInt32(network.low & 0xFF_FFFF).native), (local.isVersion6 ? local6 : local4, local.octets),
+            (id, UInt32(network.low & 0xFF_FFFF).native), (source, local.octets),
             (learning, [0]), (port, Overlay.port.bigEndian.native),
         ].flatMap { NetlinkAttribute.encoded($0, $1) }
         message.add(

@@ -27,6 +27,8 @@ struct HostLink: Hashable, Sendable {
     var owner: UInt32?
     /// Whether it is a tap: a tun device for frames.
     var isTap = false
+    /// The source address of a VXLAN device.
+    var tunnelSource: [UInt8]?
     /// What it received and sent, as the host sees it.
     var received: (bytes: UInt64, packets: UInt64) { (counts[2], counts[0]) }
     var sent: (bytes: UInt64, packets: UInt64) { (counts[3], counts[1]) }
@@ -62,7 +64,12 @@ struct HostLink: Hashable, Sendable {
 
     private mutating func readInformation(_ attributes: [NetlinkAttribute]) {
         kind = attributes.first { $0.type == LinkAttribute.kind }?.text
-        guard kind == "tun", let data = attributes.first(where: { $0.type == LinkAttribute.data }) else { return }
+        guard let data = attributes.first(where: { $0.type == LinkAttribute.data }) else { return }
+        if kind == "vxlan" {
+            let sources = [LinkAttribute.vxlanLocal, LinkAttribute.vxlanLocal6]
+            tunnelSource = data.nested.first { sources.contains($0.type) }.map { Array($0.value) }
+        }
+        guard kind == "tun" else { return }
         for attribute in data.nested {
             switch attribute.type {
             case LinkAttribute.tunOwner: owner = attribute.integer(as: UInt32.self)
@@ -127,6 +134,8 @@ enum LinkAttribute {
     static let data: UInt16 = 2
     static let tunOwner: UInt16 = 1
     static let tunType: UInt16 = 3
+    static let vxlanLocal: UInt16 = 4
+    static let vxlanLocal6: UInt16 = 17
     static let bridgeForwardDelay: UInt16 = 1
     static let bridgeSpanningTree: UInt16 = 5
     static let bridgeSnooping: UInt16 = 23

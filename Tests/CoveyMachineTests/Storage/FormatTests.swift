@@ -75,7 +75,7 @@ struct FormatTests {
         "system log-level", "system shutdown", "apply", "export", "doctor", "workspace open", "workspace diff",
         "workspace pull", "workspace push", "workspace ls", "workspace close", "workspace credentials",
         "vm migrate", "node drain", "cluster hold", "cluster rotate-ca", "cluster init", "cluster join",
-        "cluster leave", "cluster status", "cluster backup", "cluster restore",
+        "cluster leave", "cluster status", "cluster backup", "cluster restore", "cluster set-address",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
         "node rm", "login", "ui", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
         "auth exchange",
