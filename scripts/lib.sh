@@ -113,6 +113,25 @@ need_monitoring_tools() {
     touch $directory/unpacked
 }
 
+# Unpacks Debian's keepalived into .build/keepalived, with the libraries that the host lacks. Installing it would add a service.
+need_keepalived() {
+    local directory=.build/keepalived packages
+    [ -e $directory/keepalived ] && return
+    say "download keepalived"
+    mkdir -p $directory
+    apt-cache show keepalived >/dev/null 2>&1 || apt-get update -qq
+    mapfile -t packages < <(apt-get -s --no-install-recommends install keepalived | awk '$1 == "Inst" && $2 ~ /^lib/ { print $2 }')
+    (cd $directory && apt-get -qq -o APT::Sandbox::User=root download keepalived "${packages[@]}" &&
+        for file in *.deb; do dpkg-deb -x "$file" . && rm "$file" || exit; done) ||
+        fail "keepalived could not be downloaded" "apt-get update"
+    cat >$directory/keepalived <<'END'
+#!/bin/sh
+here=$(dirname "$0")
+LD_LIBRARY_PATH=$here/usr/lib/x86_64-linux-gnu:$here/lib/x86_64-linux-gnu exec "$here/usr/sbin/keepalived" "$@"
+END
+    chmod +x $directory/keepalived
+}
+
 # Installs what tests the HTTP API and the web console into .build/web.
 need_web_tools() {
     need_python_tools web playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 \

@@ -64,7 +64,7 @@ int covey_set_tap_persistence(int tap, int persistent) {
     return ioctl(tap, TUNSETPERSIST, (unsigned long)persistent);
 }
 
-int covey_hold_port(const uint8_t *address, int length, uint16_t port, int udp, int shared) {
+int covey_hold_port(const uint8_t *address, int length, uint16_t port, int udp, int shared, int foreign) {
     int family = length == 4 ? AF_INET : AF_INET6;
     int made = socket(family, (udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_CLOEXEC, 0);
     if (made < 0) return -1;
@@ -87,6 +87,7 @@ int covey_hold_port(const uint8_t *address, int length, uint16_t port, int udp, 
     setsockopt(made, SOL_SOCKET, SO_RCVBUF, &least, sizeof least);
     if ((length == 4 || setsockopt(made, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof one) == 0) &&
         (!shared || setsockopt(made, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) == 0) &&
+        (!foreign || setsockopt(made, IPPROTO_IP, IP_FREEBIND, &one, sizeof one) == 0) &&
         bind(made, &place.any, length == 4 ? sizeof place.four : sizeof place.six) == 0 &&
         (!shared || udp || listen(made, 0) == 0))
         return made;

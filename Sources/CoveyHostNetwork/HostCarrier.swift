@@ -24,6 +24,8 @@ final class HostCarrier: Sendable {
         // Taps that a VMM was seen on, and the interfaces whose tap vanished under its VMM.
         var attended: Set<InterfaceKey> = []
         var lost: Set<InterfaceKey> = []
+
+        var clusterPlaces: Set<PortHolds.Place> { Set((wanted?.clusterPorts?.backends ?? []).map { .init($0.port) }) }
     }
 
     let names: HostNames
@@ -36,6 +38,7 @@ final class HostCarrier: Sendable {
     private let state = Mutex(State())
     private let noted = Mutex<[String]>([])
     private let hostFirewallProblems = Mutex<[String]>([])
+    private let clusterPortProblems = Mutex<[String]>([])
     // What the other calls need of it, without waiting for a change.
     private let sources = Mutex<[InterfaceKey: [IPAddress]]>([:])
 
@@ -78,6 +81,10 @@ final class HostCarrier: Sendable {
                 do { pass.taps.append((tap, try links.ensure(tap, free: &free))) } catch {
                     pass.failed(tap.interface, error)
                 }
+            }
+            if wanted.overlay != nil, !pass.bridges.isEmpty {
+                let backends = (wanted.clusterPorts?.backends ?? []).filter { hasIPv6 || !$0.address.isVersion6 }
+                try links.ensureNeighbours(backends, on: pass.bridges)
             }
             try protect(wanted, &pass, &state, hasLeft: plan.hasLeft, hasIPv6: hasIPv6)
             for network in wanted.networks {
@@ -142,6 +149,8 @@ final class HostCarrier: Sendable {
         plan.nodes = wanted.overlay.map { Overlay(local: $0.local, peers: $0.peers) }
         plan.ports = hold(
             &pass, &state, restricted: Set(wanted.networks.filter { $0.reach != nil }.map(\.id)), hasIPv6: hasIPv6)
+        plan.clusterPorts = wanted.clusterPorts
+        plan.heldClusterPorts = holdClusterPorts(&state)
         // A machine that nobody knows is kept from everything.
         if networks.isEmpty && !hasLeft {
             // An idle node still answers the probes of its peers.
@@ -184,7 +193,9 @@ final class HostCarrier: Sendable {
     }
 
     /// What was seen that somebody should know of.
-    var remarks: [String] { noted.withLock { $0 } + hostFirewallProblems.withLock { $0 } }
+    var remarks: [String] {
+        noted.withLock { $0 } + hostFirewallProblems.withLock { $0 } + clusterPortProblems.withLock { $0 }
+    }
 
     /// - Parameter restricted: The networks whose tenants are not told who else uses the host.
     private func hold(_ pass: inout Pass, _ state: inout State, restricted: Set<NetworkID>, hasIPv6: Bool)
@@ -193,7 +204,7 @@ final class HostCarrier: Sendable {
         var led: [FirewallPlan.Port] = []
         var owners: [PortHolds.Place: String] = [:]
         let places = pass.taps.flatMap { $0.tap.interface.ports.map { PortHolds.Place($0) } }
-        state.holds.keep(Set(places))
+        state.holds.keep(Set(places).union(state.clusterPlaces))
         for (tap, _) in pass.taps {
             let interface = tap.interface
             for port in interface.ports {
@@ -215,6 +226,19 @@ final class HostCarrier: Sendable {
         }
         state.owners = owners
         return led
+    }
+
+    /// A port that this host uses otherwise is left alone. That is reported on the node, and keeps no VM from starting.
+    private func holdClusterPorts(_ state: inout State) -> Set<PortHolds.Place> {
+        var (held, problems): (Set<PortHolds.Place>, [String]) = ([], [])
+        for place in state.clusterPlaces.sorted() where state.owners[place] == nil {
+            do throws(SystemError) {
+                try state.holds.hold(place, isFloating: true)
+                held.insert(place)
+            } catch { problems.append("a cluster port is not forwarded here: \(refused(place, error).message)") }
+        }
+        clusterPortProblems.withLock { [problems] in $0 = problems }
+        return held
     }
 
     private func target(of port: PublishedPort, _ interface: HostedInterface, hasIPv6: Bool) throws -> IPAddress {

@@ -8,6 +8,8 @@ package struct NetworkState: Hashable, Sendable {
     package var interfaces: [HostedInterface]
     /// The tunnels of those networks; nil outside a cluster, and without networks.
     package var overlay: Overlay?
+    /// Nil if no VM has one. Their networks are among ``networks``.
+    package var clusterPorts: ClusterPorts?
 
     /// A state; empty carries nothing.
     package init(networks: [HostedNetwork] = [], interfaces: [HostedInterface] = []) {

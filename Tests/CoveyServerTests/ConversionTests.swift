@@ -64,6 +64,7 @@ import Testing
             NetworkAttachment(network: "data"),
         ]
         spec.ports = PublishedPort.list("[::1]:8080-8081:80-81/udp") ?? []
+        spec.clusterPorts = PublishedPort.list("0.0.0.0:8443:443") ?? []
         spec.egress = EgressPolicy("*.debian.org:80,10.0.0.0/8")
         spec.networkLimit = TrafficLimit(bytesPerSecond: 1, operationsPerSecond: 2, burstBytes: 3)
         spec.diskLimit = TrafficLimit()
@@ -297,6 +298,7 @@ import Testing
         request.disk = .gibibytes(1)
         request.networks = [NetworkAttachment(network: "web", address: IPv4Address("10.0.0.5"))]
         request.ports = PublishedPort.list("80-81:90-91") ?? []
+        request.clusterPorts = PublishedPort.list("82:92") ?? []
         request.egress = .closed
         request.networkLimit = TrafficLimit(bytesPerSecond: 5)
         request.diskLimit = TrafficLimit(operationsPerSecond: 6)
@@ -377,6 +379,8 @@ import Testing
             change.egress = egress
             change.publish = PublishedPort.list("80:90/udp") ?? []
             change.unpublish = HostPort.list("[::1]:80-81/udp") ?? []
+            change.clusterPorts = PublishedPort.list("82:92") ?? []
+            change.removedClusterPorts = HostPort.list("83") ?? []
             change.networkLimit = TrafficLimit()
             change.diskLimit = TrafficLimit(bytesPerSecond: 5)
             change.networks = [NetworkAttachment(network: "web")]

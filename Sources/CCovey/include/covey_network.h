@@ -21,7 +21,8 @@ int covey_set_tap_owner(int tap, uint32_t user);
 int covey_set_tap_persistence(int tap, int persistent);
 
 // Binds a socket to an address, 4 or 16 bytes in network order, and a port: what holds a published port.
-// The socket is close-on-exec; udp chooses the protocol. shared sets SO_REUSEADDR and listens. -1 with errno.
-int covey_hold_port(const uint8_t *address, int length, uint16_t port, int udp, int shared);
+// The socket is close-on-exec; udp chooses the protocol. shared sets SO_REUSEADDR and listens.
+// foreign allows an address that the host does not have. -1 with errno.
+int covey_hold_port(const uint8_t *address, int length, uint16_t port, int udp, int shared, int foreign);
 
 #endif

@@ -20,6 +20,7 @@ extension Covey_V1_MachineSpec {
         shares = model.shares.map { Covey_V1_SharedFolder($0) }
         networks = model.networks.map { Covey_V1_NetworkAttachment($0) }
         ports = model.ports.map(\.description)
+        clusterPorts = model.clusterPorts.map(\.description)
         if let egress = model.egress { self.egress = egress.description }
         if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
         if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
@@ -84,6 +85,7 @@ extension MachineSpec {
         shares = message.shares.map { SharedFolder($0) }
         networks = try message.networks.converted { item throws(CoveyError) in try NetworkAttachment(item) }
         ports = try message.ports.ports("spec.ports")
+        clusterPorts = try message.clusterPorts.ports("spec.cluster_ports")
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "spec.egress") }
         if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
         if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
@@ -139,6 +141,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         networks = (model.networks ?? []).map { Covey_V1_NetworkAttachment($0) }
         noNetwork = model.networks == []
         ports = model.ports.map(\.description)
+        clusterPorts = model.clusterPorts.map(\.description)
         if let egress = model.egress { self.egress = egress.description }
         if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
         if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
@@ -190,6 +193,7 @@ extension MachineRequest {
         }
         self.networks = networks.isEmpty && !message.noNetwork ? nil : networks
         ports = try message.ports.ports("ports")
+        clusterPorts = try message.clusterPorts.ports("cluster_ports")
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
         if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
         if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
@@ -247,6 +251,8 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         }
         publish = model.publish.map(\.description)
         unpublish = model.unpublish.map(\.description)
+        clusterPorts = model.clusterPorts.map(\.description)
+        removedClusterPorts = model.removedClusterPorts.map(\.description)
         if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
         if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
         if let networks = model.networks {
@@ -296,12 +302,9 @@ extension MachineChange {
             egress = message.egress.isEmpty ? .inherited : .policy(try EgressPolicy(wire: message.egress, "egress"))
         }
         publish = try message.publish.ports("publish")
-        for text in message.unpublish {
-            guard let list = HostPort.list(text) else {
-                throw CoveyError(.invalid, "unpublish \"\(text)\" is not a valid port")
-            }
-            unpublish += list
-        }
+        unpublish = try message.unpublish.hostPorts("unpublish")
+        clusterPorts = try message.clusterPorts.ports("cluster_ports")
+        removedClusterPorts = try message.removedClusterPorts.hostPorts("removed_cluster_ports")
         if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
         if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
         if message.hasNetworks {
@@ -349,5 +352,16 @@ extension MachineLifeChange {
             availability.maxReplicaAge = .milliseconds(try message.maxReplicaAge.milliseconds("max_replica_age"))
         }
         try check()
+    }
+}
+
+extension [String] {
+    fileprivate func hostPorts(_ field: String) throws(CoveyError) -> [HostPort] {
+        try converted { text throws(CoveyError) in
+            guard let list = HostPort.list(text) else {
+                throw CoveyError(.invalid, "\(field) \"\(text)\" is not a valid port")
+            }
+            return list
+        }.flatMap(\.self)
     }
 }

@@ -1025,6 +1025,12 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
     set {_uniqueStorage()._ports = newValue}
   }
 
+  /// Ports that every node forwards to the first interface, written like `ports`. VMs of one tenant may share one.
+  package var clusterPorts: [String] {
+    get {_storage._clusterPorts}
+    set {_uniqueStorage()._clusterPorts = newValue}
+  }
+
   /// The egress policy, as in NetworkSpec. Default: the policies of its networks.
   package var egress: String {
     get {_storage._egress ?? String()}
@@ -2233,6 +2239,11 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._ports = newValue}
   }
 
+  package var clusterPorts: [String] {
+    get {_storage._clusterPorts}
+    set {_uniqueStorage()._clusterPorts = newValue}
+  }
+
   package var egress: String {
     get {_storage._egress ?? String()}
     set {_uniqueStorage()._egress = newValue}
@@ -3396,6 +3407,18 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._unpublish = newValue}
   }
 
+  /// Cluster ports to add, as in MachineSpec.
+  package var clusterPorts: [String] {
+    get {_storage._clusterPorts}
+    set {_uniqueStorage()._clusterPorts = newValue}
+  }
+
+  /// Cluster ports to remove, as `[BIND:]HOST[/udp]`.
+  package var removedClusterPorts: [String] {
+    get {_storage._removedClusterPorts}
+    set {_uniqueStorage()._removedClusterPorts = newValue}
+  }
+
   /// An empty limit removes the limit; unset leaves it unchanged.
   package var networkLimit: Covey_V1_TrafficLimit {
     get {_storage._networkLimit ?? Covey_V1_TrafficLimit()}
@@ -4487,7 +4510,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{10}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4516,6 +4539,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _scratch: Covey_V1_ScratchDisk? = nil
     var _networks: [Covey_V1_NetworkAttachment] = []
     var _ports: [String] = []
+    var _clusterPorts: [String] = []
     var _egress: String? = nil
     var _networkLimit: Covey_V1_TrafficLimit? = nil
     var _diskLimit: Covey_V1_TrafficLimit? = nil
@@ -4578,6 +4602,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _scratch = source._scratch
       _networks = source._networks
       _ports = source._ports
+      _clusterPorts = source._clusterPorts
       _egress = source._egress
       _networkLimit = source._networkLimit
       _diskLimit = source._diskLimit
@@ -4649,6 +4674,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 62: try { try decoder.decodeSingularStringField(value: &_storage._egress) }()
         case 63: try { try decoder.decodeSingularMessageField(value: &_storage._networkLimit) }()
         case 64: try { try decoder.decodeSingularMessageField(value: &_storage._diskLimit) }()
+        case 66: try { try decoder.decodeRepeatedStringField(value: &_storage._clusterPorts) }()
         case 80: try { try decoder.decodeSingularMessageField(value: &_storage._readyProbe) }()
         case 100: try { try decoder.decodeSingularStringField(value: &_storage._description_p) }()
         case 101: try { try decoder.decodeSingularBoolField(value: &_storage._protected) }()
@@ -4767,6 +4793,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._diskLimit {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 64)
       } }()
+      if !_storage._clusterPorts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._clusterPorts, fieldNumber: 66)
+      }
       try { if let v = _storage._readyProbe {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 80)
       } }()
@@ -4877,6 +4906,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._scratch != rhs_storage._scratch {return false}
         if _storage._networks != rhs_storage._networks {return false}
         if _storage._ports != rhs_storage._ports {return false}
+        if _storage._clusterPorts != rhs_storage._clusterPorts {return false}
         if _storage._egress != rhs_storage._egress {return false}
         if _storage._networkLimit != rhs_storage._networkLimit {return false}
         if _storage._diskLimit != rhs_storage._diskLimit {return false}
@@ -5988,7 +6018,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{4}\u{f}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -6015,6 +6045,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _networks: [Covey_V1_NetworkAttachment] = []
     var _noNetwork: Bool = false
     var _ports: [String] = []
+    var _clusterPorts: [String] = []
     var _egress: String? = nil
     var _networkLimit: Covey_V1_TrafficLimit? = nil
     var _diskLimit: Covey_V1_TrafficLimit? = nil
@@ -6068,6 +6099,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _networks = source._networks
       _noNetwork = source._noNetwork
       _ports = source._ports
+      _clusterPorts = source._clusterPorts
       _egress = source._egress
       _networkLimit = source._networkLimit
       _diskLimit = source._diskLimit
@@ -6132,6 +6164,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 63: try { try decoder.decodeSingularMessageField(value: &_storage._networkLimit) }()
         case 64: try { try decoder.decodeSingularMessageField(value: &_storage._diskLimit) }()
         case 65: try { try decoder.decodeSingularBoolField(value: &_storage._noNetwork) }()
+        case 66: try { try decoder.decodeRepeatedStringField(value: &_storage._clusterPorts) }()
         case 80: try { try decoder.decodeSingularMessageField(value: &_storage._readyProbe) }()
         case 100: try { try decoder.decodeSingularStringField(value: &_storage._description_p) }()
         case 101: try { try decoder.decodeSingularBoolField(value: &_storage._protected) }()
@@ -6241,6 +6274,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._noNetwork != false {
         try visitor.visitSingularBoolField(value: _storage._noNetwork, fieldNumber: 65)
       }
+      if !_storage._clusterPorts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._clusterPorts, fieldNumber: 66)
+      }
       try { if let v = _storage._readyProbe {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 80)
       } }()
@@ -6322,6 +6358,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._networks != rhs_storage._networks {return false}
         if _storage._noNetwork != rhs_storage._noNetwork {return false}
         if _storage._ports != rhs_storage._ports {return false}
+        if _storage._clusterPorts != rhs_storage._clusterPorts {return false}
         if _storage._egress != rhs_storage._egress {return false}
         if _storage._networkLimit != rhs_storage._networkLimit {return false}
         if _storage._diskLimit != rhs_storage._diskLimit {return false}
@@ -7967,7 +8004,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{2}Z\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -7976,6 +8013,8 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _egress: String? = nil
     var _publish: [String] = []
     var _unpublish: [String] = []
+    var _clusterPorts: [String] = []
+    var _removedClusterPorts: [String] = []
     var _networkLimit: Covey_V1_TrafficLimit? = nil
     var _diskLimit: Covey_V1_TrafficLimit? = nil
     var _networks: Covey_V1_NetworkList? = nil
@@ -8018,6 +8057,8 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _egress = source._egress
       _publish = source._publish
       _unpublish = source._unpublish
+      _clusterPorts = source._clusterPorts
+      _removedClusterPorts = source._removedClusterPorts
       _networkLimit = source._networkLimit
       _diskLimit = source._diskLimit
       _networks = source._networks
@@ -8072,6 +8113,8 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 8: try { try decoder.decodeSingularMessageField(value: &_storage._diskLimit) }()
         case 9: try { try decoder.decodeSingularMessageField(value: &_storage._networks) }()
         case 10: try { try decoder.decodeSingularBoolField(value: &_storage._dryRun) }()
+        case 66: try { try decoder.decodeRepeatedStringField(value: &_storage._clusterPorts) }()
+        case 67: try { try decoder.decodeRepeatedStringField(value: &_storage._removedClusterPorts) }()
         case 100: try { try decoder.decodeSingularInt64Field(value: &_storage._cpus) }()
         case 101: try { try decoder.decodeSingularInt64Field(value: &_storage._memoryBytes) }()
         case 102: try { try decoder.decodeSingularInt64Field(value: &_storage._diskBytes) }()
@@ -8135,6 +8178,12 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       } }()
       if _storage._dryRun != false {
         try visitor.visitSingularBoolField(value: _storage._dryRun, fieldNumber: 10)
+      }
+      if !_storage._clusterPorts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._clusterPorts, fieldNumber: 66)
+      }
+      if !_storage._removedClusterPorts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._removedClusterPorts, fieldNumber: 67)
       }
       try { if let v = _storage._cpus {
         try visitor.visitSingularInt64Field(value: v, fieldNumber: 100)
@@ -8217,6 +8266,8 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._egress != rhs_storage._egress {return false}
         if _storage._publish != rhs_storage._publish {return false}
         if _storage._unpublish != rhs_storage._unpublish {return false}
+        if _storage._clusterPorts != rhs_storage._clusterPorts {return false}
+        if _storage._removedClusterPorts != rhs_storage._removedClusterPorts {return false}
         if _storage._networkLimit != rhs_storage._networkLimit {return false}
         if _storage._diskLimit != rhs_storage._diskLimit {return false}
         if _storage._networks != rhs_storage._networks {return false}

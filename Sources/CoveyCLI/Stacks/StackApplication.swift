@@ -89,6 +89,7 @@ struct StackApplication: Sendable {
         // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
         var trial = request
         (trial.name, trial.ports, trial.volumes, trial.networks) = (nil, [], [], [])
+        trial.clusterPorts = []
         _ = try await client.createMachine(trial, dryRun: true)
     }
 

@@ -35,7 +35,12 @@ extension FirewallPlan {
                         family: .routed, set: "published" + version,
                         key: "\(target) . \(transport) . \(port.guestPort)"),
                 ]
-            })
+            }
+                + (clusterPorts?.backends ?? []).map {
+                    FirewallElement(
+                        family: .routed, set: $0.address.isVersion6 ? "published6" : "published4",
+                        key: "\($0.address) . \($0.port.transport.rawValue) . \($0.port.guestPort)")
+                })
     }
 
     /// An interface's elements, except those of published ports and rate limits.

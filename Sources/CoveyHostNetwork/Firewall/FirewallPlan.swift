@@ -33,6 +33,10 @@ struct FirewallPlan: Hashable, Sendable {
     var machines: [Machine] = []
     /// The ports that are held and lead to machines.
     var ports: [Port] = []
+    /// The cluster ports; nil if there are none.
+    var clusterPorts: ClusterPorts?
+    /// Those of them that this node holds, and therefore forwards.
+    var heldClusterPorts: Set<PortHolds.Place> = []
     /// What stays unforwarded although Covey turned forwarding on.
     var unforwarded: [UnforwardedLinks] = []
     /// The bridges of other programs.

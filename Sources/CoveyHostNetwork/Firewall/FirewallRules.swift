@@ -7,7 +7,9 @@ enum FirewallRules {
     /// The chains of the routed table.
     static func routed(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.bridgePrefix)*\""
-        return forwarding(ours) + policies(plan) + toHost(ours) + ports() + translation(ours)
+        let clusterPorts = ClusterPortRules(plan)
+        let translated = clusterPorts.chains + ports() + translation(ours, clusterPorts)
+        return forwarding(ours) + policies(plan) + toHost(ours) + translated
             + unforwarded(plan) + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
     }
 
@@ -60,12 +62,16 @@ enum FirewallRules {
             } + ["}"]
     }
 
-    /// Every node has the same gateway, so a tunnel carries frames between VMs only.
-    private static func tunnels(_ ours: String) -> [String] {
-        [
-            "chain from_tunnel {", "type filter hook input priority 0; policy accept;", "iifname \(ours) drop", "}",
-            "chain to_tunnel {", "type filter hook output priority 0; policy accept;", "oifname \(ours) drop", "}",
-        ]
+    /// Every node has the same gateway, so a tunnel carries only frames between VMs, and those of cluster ports.
+    private static func tunnels(_ plan: FirewallPlan) -> [String] {
+        let (ours, relayed) = ("\"\(plan.names.tunnelPrefix)*\"", ClusterPortRules(plan).frames)
+        func chain(_ name: String, _ hook: String, _ rules: [String]) -> [String] {
+            ["chain \(name) {", "type filter hook \(hook); policy accept;"] + rules + ["}"]
+        }
+        // After the check for forged sources, and before br_netfilter.
+        return chain("relay", "prerouting priority -290", relayed.prerouting)
+            + chain("from_tunnel", "input priority 0", relayed.input + ["iifname \(ours) drop"])
+            + chain("to_tunnel", "output priority 0", relayed.output + ["oifname \(ours) drop"])
     }
 
     private static func forwarding(_ ours: String) -> [String] {
@@ -158,23 +164,23 @@ enum FirewallRules {
     }
 
     private static func ports() -> [String] {
-        let led = ["4", "6"].flatMap { version -> [String] in
-            let ip = version == "4" ? "ip" : "ip6"
-            return [
-                "meta l4proto { tcp, udp } dnat \(ip) to \(ip) daddr . meta l4proto . th dport map @bound\(version)",
-                "meta nfproto \(version == "4" ? "ipv4" : "ipv6") fib daddr type local meta l4proto { tcp, udp } "
-                    + "dnat \(ip) to meta l4proto . th dport map @any\(version)",
-            ]
-        }
+        let led =
+            ["4", "6"].flatMap { version -> [String] in
+                let ip = version == "4" ? "ip" : "ip6"
+                return [
+                    "meta l4proto { tcp, udp } dnat \(ip) to \(ip) daddr . meta l4proto . th dport map @bound\(version)",
+                    "meta nfproto \(version == "4" ? "ipv4" : "ipv6") fib daddr type local meta l4proto { tcp, udp } "
+                        + "dnat \(ip) to meta l4proto . th dport map @any\(version)",
+                ]
+            } + ["jump cluster_ports"]
         return ["chain arriving {", "type nat hook prerouting priority dstnat; policy accept;"]
             // A packet from elsewhere that names our loopback is forged.
             + ["ip daddr 127.0.0.0/8 return"] + led + ["}"]
             + ["chain leaving {", "type nat hook output priority -100; policy accept;"] + led + ["}"]
     }
 
-    private static func translation(_ ours: String) -> [String] {
-        [
-            "chain source {", "type nat hook postrouting priority srcnat; policy accept;",
+    private static func translation(_ ours: String, _ clusterPorts: ClusterPortRules) -> [String] {
+        ["chain source {", "type nat hook postrouting priority srcnat; policy accept;"] + clusterPorts.translation + [
             "oifname \(ours) ip saddr 127.0.0.0/8 masquerade",
             // A machine that reaches its own network by a published port: the answer must come back by us.
             "oifname \(ours) ct status dnat ip saddr . ip daddr @same4 masquerade",
@@ -229,7 +235,7 @@ enum FirewallRules {
             "chain after {", "type filter hook postrouting priority 0; policy accept;",
             "oifname \(ours) limit name oifname map @receiving_packets drop",
             "}",
-        ] + (plan.nodes == nil ? [] : tunnels("\"\(plan.names.tunnelPrefix)*\""))
+        ] + (plan.nodes == nil ? [] : tunnels(plan))
     }
 }
 

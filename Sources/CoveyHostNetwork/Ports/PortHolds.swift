@@ -42,9 +42,11 @@ struct PortHolds: ~Copyable {
     var places: Set<Place> { Set(held.keys) }
 
     /// Holds a port. Errors: `EADDRINUSE` where somebody has it, `EADDRNOTAVAIL` where the host has no such address.
-    mutating func hold(_ place: Place) throws(SystemError) {
+    ///
+    /// - Parameter isFloating: Whether the address may be absent, as a virtual IP is on all hosts but one.
+    mutating func hold(_ place: Place, isFloating: Bool = false) throws(SystemError) {
         if held[place] != nil { return }
-        held[place] = Hold(try PortHolds.bind(place))
+        held[place] = Hold(try PortHolds.bind(place, isFloating: isFloating))
     }
 
     /// Lets go of all others.
@@ -59,14 +61,14 @@ struct PortHolds: ~Copyable {
         return true
     }
 
-    private static func bind(_ place: Place) throws(SystemError) -> FileDescriptor {
+    private static func bind(_ place: Place, isFloating: Bool = false) throws(SystemError) -> FileDescriptor {
         let bytes = place.address.bytes
         let udp: Int32 = place.transport == .udp ? 1 : 0
-        let plain = covey_hold_port(bytes, Int32(bytes.count), place.port, udp, 0)
+        let plain = covey_hold_port(bytes, Int32(bytes.count), place.port, udp, 0, isFloating ? 1 : 0)
         if plain >= 0 { return FileDescriptor(owning: plain) }
         guard errno == EADDRINUSE, udp == 0 else { throw SystemError("bind", "\(place.address) port \(place.port)") }
         // Connections of a server that has ended hold a port for a minute, but not against one that listens and shares.
-        let shared = covey_hold_port(bytes, Int32(bytes.count), place.port, udp, 1)
+        let shared = covey_hold_port(bytes, Int32(bytes.count), place.port, udp, 1, isFloating ? 1 : 0)
         if shared >= 0 { return FileDescriptor(owning: shared) }
         throw SystemError("bind", "\(place.address) port \(place.port)")
     }

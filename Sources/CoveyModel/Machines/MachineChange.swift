@@ -6,6 +6,10 @@ package struct MachineChange: Hashable, Sendable {
     package var publish: [PublishedPort] = []
     /// Ports that are not any more.
     package var unpublish: [HostPort] = []
+    /// Cluster ports to add.
+    package var clusterPorts: [PublishedPort] = []
+    /// Cluster ports to remove.
+    package var removedClusterPorts: [HostPort] = []
     /// What each interface may send and receive; a limit without any bound takes the limit away.
     package var networkLimit: TrafficLimit?
     /// What each disk may read and write; a limit without any bound takes the limit away.
@@ -112,25 +116,32 @@ package struct MachineChange: Hashable, Sendable {
             try policy.check()
             spec.egress = policy
         }
-        for port in unpublish {
-            guard spec.ports.contains(where: { port.names($0) }) else {
-                throw CoveyError(
-                    .notFound, "port \(port) is not published",
-                    remedy: spec.ports.isEmpty
-                        ? "the VM has no published ports"
-                        : "it publishes \(spec.ports.map(\.description).joined(separator: ", "))",
-                    resource: ResourceReference("port", port.description))
-            }
-            spec.ports.removeAll { port.names($0) }
-        }
-        for port in publish where !spec.ports.contains(port) { spec.ports.append(port) }
-        try PublishedPort.check(spec.ports)
+        try Self.update(&spec.ports, adding: publish, removing: unpublish, kind: "published")
+        try Self.update(&spec.clusterPorts, adding: clusterPorts, removing: removedClusterPorts, kind: "cluster")
+        try PublishedPort.check(spec.hostPorts)
         if let networkLimit { spec.networkLimit = try MachineChange.limit(networkLimit, "--network-limit") }
         if let networks { spec.networks = networks }
-        guard spec.networks.isEmpty, !spec.ports.isEmpty else { return }
+        guard spec.networks.isEmpty, !spec.hostPorts.isEmpty else { return }
         throw CoveyError(
             .invalid, "a VM without a network cannot publish ports", remedy: "attach a network, or unpublish the ports"
         )
+    }
+
+    private static func update(
+        _ ports: inout [PublishedPort], adding added: [PublishedPort], removing removed: [HostPort], kind: String
+    ) throws(CoveyError) {
+        for port in removed {
+            guard ports.contains(where: { port.names($0) }) else {
+                throw CoveyError(
+                    .notFound, "port \(port) is not published",
+                    remedy: ports.isEmpty
+                        ? "the VM has no \(kind) ports"
+                        : "it publishes \(ports.map(\.description).joined(separator: ", "))",
+                    resource: ResourceReference("port", port.description))
+            }
+            ports.removeAll { port.names($0) }
+        }
+        for port in added where !ports.contains(port) { ports.append(port) }
     }
 
     private static func limit(_ limit: TrafficLimit, _ option: String) throws(CoveyError) -> TrafficLimit? {
@@ -146,6 +157,7 @@ extension MachineChange {
         var parts: [String] = []
         if let egress { parts.append("egress \(egress)") }
         parts += publish.map { "publish \($0)" } + unpublish.map { "unpublish \($0)" }
+        parts += clusterPorts.map { "cluster port \($0)" } + removedClusterPorts.map { "no cluster port \($0)" }
         for (name, limit) in [("network", networkLimit), ("disk", diskLimit)] {
             guard let limit else { continue }
             let numbers = [limit.bytesPerSecond, limit.operationsPerSecond, limit.burstBytes]

@@ -26,6 +26,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     @EmptyWhenAbsent package var networks: [NetworkAttachment]
     /// Host ports published on the first interface.
     @EmptyWhenAbsent package var ports: [PublishedPort]
+    /// Ports that every node forwards to the first interface.
+    @EmptyWhenAbsent package var clusterPorts: [PublishedPort] = []
     /// The egress policy; nil inherits that of its networks.
     package var egress: EgressPolicy?
     /// Rate limit per interface and direction; nil is unlimited.
@@ -147,6 +149,9 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     /// How long a stop may take before it is forced.
     package var stopTimeout: Duration { .milliseconds(stopTimeoutMilliseconds) }
 
+    /// Its published ports and cluster ports, which share permissions, quota and limits.
+    package var hostPorts: [PublishedPort] { ports + clusterPorts }
+
     /// Idle time after which the daemon stops it; nil is never.
     package var idleStop: Duration? { idleStopMilliseconds.map { .milliseconds($0) } }
 }
@@ -177,6 +182,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var networks: [NetworkAttachment]?
     /// Host ports published on the first interface.
     package var ports: [PublishedPort] = []
+    /// Ports that every node forwards to the first interface.
+    package var clusterPorts: [PublishedPort] = []
     /// The egress policy; nil inherits that of its networks.
     package var egress: EgressPolicy?
     /// Rate limit per interface and direction; nil is unlimited.
@@ -268,6 +275,7 @@ extension MachineSpec {
         scratch = request.scratch
         shares = request.shares
         ports = request.ports
+        clusterPorts = request.clusterPorts
         egress = request.egress
         networkLimit = request.networkLimit
         diskLimit = request.diskLimit

@@ -5,6 +5,7 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case migration
     case liveMigration = "live-migration"
     case quotas
+    case clusterPorts = "cluster-ports"
     case access
     case tasks
     case inventory

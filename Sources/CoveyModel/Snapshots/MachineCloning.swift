@@ -55,6 +55,8 @@ package struct MachineClone: Hashable, Sendable {
             left.append("published \(spec.ports.count == 1 ? "port" : "ports") \(ports) of vm \(name)")
         }
         spec.ports = []
+        left += spec.clusterPorts.map { "cluster port \($0) of vm \(name)" }
+        spec.clusterPorts = []
         for mount in spec.volumes where !mount.readOnly {
             left.append("volume \(mount.volume), which vm \(name) mounts read-write")
         }

@@ -59,6 +59,7 @@ extension MachineWorker {
             schedule,
             EscalationHook(vm: vm, peers: host.peers),
             templateStart,
+            ClusterPortHook(vm: vm),
         ]
         let departure = Departure(
             vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,

@@ -17,6 +17,7 @@ actor NetworkController {
     private let machines: NodeMachines
     private let host: any NetworkHost
     private let names: any NameService
+    private let clusterPortWatch: ClusterPortWatch
 
     /// Networks that were seen.
     private var networks: [NetworkID: Network] = [:]
@@ -28,6 +29,8 @@ actor NetworkController {
     private var named: [MachineID: [HostedInterface]] = [:]
     /// The other nodes; nil outside a cluster.
     private var remote: RemoteNetworks?
+    private var clusterPorts: ClusterPorts?
+    private var knowsClusterPorts = false
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var isolatedMachines: Set<MachineID> = []
     /// Whether it is known which machines have a run: before that nothing may be taken away.
@@ -63,6 +66,7 @@ actor NetworkController {
         self.machines = machines
         self.host = host
         self.names = names
+        clusterPortWatch = ClusterPortWatch(node: node, repositories: repositories)
     }
 
     // MARK: What workers ask for
@@ -187,6 +191,12 @@ actor NetworkController {
 
     /// The node's machines as they were listed: from here on it is known what has to stay.
     func listed(_ machines: [VirtualMachine]) async throws {
+        // Otherwise the first round would close them. A reading of the watch is at least as new.
+        let first = knowsClusterPorts ? nil : try await clusterPortWatch.current()
+        if !knowsClusterPorts { await changed(first) }
+        for id in clusterPorts?.networks ?? [] where networks[id] == nil {
+            networks[id] = try await ifFound { @Sendable [records] in try await records.get(id) }
+        }
         policies.update(with: try await tenants.policies())
         for machine in machines {
             await note(machine)
@@ -221,6 +231,15 @@ actor NetworkController {
         await settleOrSay()
     }
 
+    /// The cluster ports or their backends have changed.
+    private func changed(_ ports: ClusterPorts?) async {
+        knowsClusterPorts = true
+        guard ports != clusterPorts, !(host is NoNetworks) else { return }
+        clusterPorts = ports
+        changes += 1
+        await settleOrSay()
+    }
+
     /// A machine is gone.
     func removed(_ id: MachineID) async {
         generations["\(id)"] = nil
@@ -248,6 +267,7 @@ actor NetworkController {
             group.addTask { try await self.names.run() }
             group.addTask { try await self.followNetworks() }
             group.addTask { try await self.followTenants() }
+            group.addTask { try await self.clusterPortWatch.run { await self.changed($0) } }
             group.addTask { try await self.lookRegularly() }
             try await group.waitForAll()
         }
@@ -299,7 +319,7 @@ actor NetworkController {
         await sayOnNode()
         while true {
             try await node.clock.sleep(NetworkController.interval)
-            guard !carried.isEmpty || held != state else { continue }
+            guard !carried.isEmpty || clusterPorts != nil || held != state else { continue }
             held = nil
             changes += 1
             await settleOrSay()
@@ -311,7 +331,7 @@ actor NetworkController {
     // MARK: The host
 
     private var state: NetworkState {
-        let used = Set(carried.values.joined().map(\.network))
+        let used = Set(carried.values.joined().map(\.network)).union(clusterPorts?.networks ?? [])
         var state = NetworkState(
             networks: used.sorted().compactMap { networks[$0] }.map { HostedNetwork($0, policies[$0.metadata.tenant]) },
             interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
@@ -323,6 +343,8 @@ actor NetworkController {
             })
         state.overlay = remote?.overlay
         state.overlay?.remotes.removeAll { !used.contains($0.network) }
+        state.overlay?.remotes += clusterPorts?.remotes ?? []
+        state.clusterPorts = clusterPorts
         return state
     }
 
@@ -454,30 +476,6 @@ actor NetworkController {
                 address6: attachment.address6, owner: owner, egress: machine.spec.egress,
                 ports: index == 0 ? machine.spec.ports : [], sends: machine.spec.networkLimit,
                 receives: machine.spec.networkLimit)
-        }
-    }
-}
-
-extension HostedNetwork {
-    init(_ network: Network, _ reach: AddressPolicy?) {
-        self.init(
-            id: network.metadata.id, tenant: network.metadata.tenant, name: network.metadata.name, spec: network.spec)
-        self.reach = reach
-    }
-}
-
-extension VirtualMachine {
-    /// Whether its run may have begun as a copy that has not confirmed who it is.
-    var mayHaveForeignIdentity: Bool { beginsAsCopy || status.needsIdentity && status.beganWith != nil }
-}
-
-extension MachineStatus {
-    /// Whether there may be a VMM of it.
-    var hasRun: Bool {
-        guard runGeneration > 0 else { return false }
-        switch phase {
-        case .preparing, .starting, .running, .paused, .stopping, .unknown, .deleting: return true
-        case .pending, .scheduled, .stopped, .failed: return false
         }
     }
 }

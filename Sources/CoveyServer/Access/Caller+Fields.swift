@@ -19,6 +19,7 @@ extension Caller {
     func check(_ change: MachineChange, in tenant: Tenant) throws(CoveyError) {
         var added = MachineSpec(image: "")
         (added.ports, added.volumes, added.networks) = (change.publish, change.attach, change.networks ?? [])
+        added.clusterPorts = change.clusterPorts
         try check(creating: added, in: tenant)
         if !change.detach.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "detaching a volume") }
         if change.life.expiry != nil { try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry") }

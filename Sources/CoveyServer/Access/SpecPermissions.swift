@@ -20,7 +20,7 @@ extension MachineSpec {
         var needed: [SpecPermission] = []
         if !shares.isEmpty { needed.append(.init(.hostShare, for: "a directory of the host")) }
         let free = Permission.tenantPorts
-        if let port = ports.first(where: { !free.contains($0.hostPort) }) {
+        if let port = hostPorts.first(where: { !free.contains($0.hostPort) }) {
             let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"
             needed.append(.init(.hostPort, for: "host port \(port.hostPort)", remedy: remedy))
         }

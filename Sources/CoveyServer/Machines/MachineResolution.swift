@@ -44,7 +44,8 @@ struct MachineResolution: Sendable {
             if let change = request.imageHealth { spec.health = try change.applied(to: spec.health) }
         }
         spec.networks = try await networks(request, tenant: tenant)
-        if routing.target == context.settings.node { try await checkFree(spec.ports) }
+        let isLocal = routing.target == context.settings.node
+        try await checkFree(isLocal ? spec.ports : [], cluster: spec.clusterPorts)
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
         spec.imageID = image?.metadata.id

@@ -24,7 +24,9 @@ extension VirtualMachineService {
             mount.path = MachineValidation.plain(mount.path)
             return mount
         }
-        if let node = machine.status.node { try await resolution.checkFree(change.publish, on: node) }
+        if let node = machine.status.node {
+            try await resolution.checkFree(change.publish, cluster: change.clusterPorts, on: node)
+        }
         let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {

@@ -70,6 +70,9 @@ package struct MachineWriter: Sendable {
     /// Tells the other nodes the VM's name and addresses.
     package func publish(_ endpoint: Endpoint) async throws { try await Endpoints(core: core).publish(endpoint) }
 
+    /// Tells all nodes whether the VM, as it is stored, takes the connections of its cluster ports.
+    package func publishBackend() async throws { try await ClusterPortClaims(core: core).report(load(), on: node) }
+
     /// Creates a copy of this VM on the same node; idempotent for one request and name.
     package func createCopy(
         of source: VirtualMachine, named name: String, for request: ForkRequest

@@ -119,7 +119,9 @@ extension Machines {
         from old: MachineSpec, _ loaded: inout Loaded<VirtualMachine>, _ draft: inout Draft
     ) async throws {
         let spec = loaded.record.spec
-        guard spec.networks != old.networks || spec.ports != old.ports else { return }
+        guard spec.networks != old.networks || spec.ports != old.ports || spec.clusterPorts != old.clusterPorts else {
+            return
+        }
         if spec.networks != old.networks {
             guard loaded.status.phase.holdsNothing else {
                 throw CoveyError(
@@ -138,6 +140,7 @@ extension Machines {
             try await PortClaims(core).change(
                 old.ports, to: spec.ports, of: loaded.record.id, in: loaded.record.tenant, on: node, &draft)
         }
+        try await ClusterPortClaims(core: core).change(old.clusterPorts, for: loaded.resource, &draft)
         var status = loaded.status
         status.show(loaded.record.spec)
         guard status != loaded.status else { return }

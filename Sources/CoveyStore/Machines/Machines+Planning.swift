@@ -56,6 +56,7 @@ extension Machines {
             try await Volumes(core).give(mount, to: metadata.id, name: metadata.name, node: node, &draft)
         }
         try await Addresses(core).change([], to: &machine.spec.networks, of: metadata, &draft)
+        try await ClusterPortClaims(core: core).change([], for: machine, &draft)
         machine.status.show(machine.spec)
     }
 }

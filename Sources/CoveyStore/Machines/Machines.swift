@@ -131,6 +131,7 @@ package struct Machines: Sendable {
             loaded.record.spec.ports, to: [], of: id, in: loaded.record.tenant, on: node, &draft)
         draft.delete(KeySpace.reservation(node, id))
         draft.delete(KeySpace.endpoint(id))
+        if !loaded.record.spec.clusterPorts.isEmpty { draft.delete(KeySpace.clusterPortBackend(id)) }
         draft.delete(KeySpace.binding(node, id))
         if let slot = loaded.record.uidSlot { draft.delete(KeySpace.uid(node, slot)) }
     }
@@ -245,6 +246,7 @@ package struct Machines: Sendable {
         for network in networks { try await addresses.release(network, of: id, &draft) }
         try await addresses.clean(networks, &draft)
         draft.delete(KeySpace.pending(id))
+        if !loaded.record.spec.clusterPorts.isEmpty { draft.delete(KeySpace.clusterPortClaim(id)) }
         if let node = loaded.record.node { try await unbind(loaded, from: node, &draft) }
     }
 

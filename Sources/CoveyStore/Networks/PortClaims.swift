@@ -16,7 +16,15 @@ struct PortClaims: Sendable {
         try PublishedPort.check(new)
         let (before, after) = (Set(old.map { KeySpace.port(node, $0) }), Set(new.map { KeySpace.port(node, $0) }))
         for key in before.subtracting(after).sorted() { draft.delete(key) }
-        for port in new where !before.contains(KeySpace.port(node, port)) {
+        let added = new.filter { !before.contains(KeySpace.port(node, $0)) }
+        guard !added.isEmpty else { return }
+        let cluster = ClusterPortClaims(core: core)
+        let claims = try await cluster.list(guarding: &draft).filter { $0.machine != machine }
+        draft.put(KeySpace.publishedPortsVersion, [])
+        for port in added {
+            if let claim = claims.first(where: { $0.ports.contains(where: port.overlaps) }) {
+                throw try await cluster.refusal(of: port, claim, for: tenant)
+            }
             try await refuseTaken(port, node, for: tenant)
             let key = KeySpace.port(node, port)
             draft.compares.append(
@@ -32,7 +40,8 @@ struct PortClaims: Sendable {
 
     /// Those of the ports that a machine has already, or one that cannot be had beside it.
     func claimed(_ ports: [PublishedPort], on node: NodeID) async throws -> Set<PublishedPort> {
-        var claimed: Set<PublishedPort> = []
+        let cluster = try await ClusterPortClaims(core: core).list().items.flatMap(\.ports)
+        var claimed = Set(ports.filter { cluster.contains(where: $0.overlaps) })
         for port in ports {
             for entry in try await core.store.list(KeySpace.ports(node, port)).entries
             where excludes(entry.key, port, node) { claimed.insert(port) }
@@ -45,10 +54,14 @@ struct PortClaims: Sendable {
         port.isOnEveryAddress || claim == KeySpace.portOnEveryAddress(node, port) || claim == KeySpace.port(node, port)
     }
 
-    private func refuseTaken(_ port: PublishedPort, _ node: NodeID, for tenant: String) async throws {
+    /// Errors: ``ErrorCode/conflict`` if a VM of the node, other than `machine`, publishes the port.
+    func refuseTaken(_ port: PublishedPort, _ node: NodeID, for tenant: String, except machine: MachineID? = nil)
+        async throws
+    {
         for entry in try await core.store.list(KeySpace.ports(node, port)).entries {
             guard excludes(entry.key, port, node) else { continue }
             let holder = MachineID(String(decoding: entry.value, as: UTF8.self))
+            if let holder, holder == machine { continue }
             var own: ResourceReference?
             if let holder, try await ResourceTable<VirtualMachine>(core: core).owner(holder) == tenant {
                 own = ResourceReference("vm", try await Addresses(core).name(of: holder))

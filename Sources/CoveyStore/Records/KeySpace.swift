@@ -169,6 +169,13 @@ enum KeySpace {
     }
     /// The claim of the port on every address.
     static func portOnEveryAddress(_ node: NodeID, _ port: PublishedPort) -> StoreKey { "\(ports(node, port))any" }
+    /// Rewritten whenever a published port is claimed.
+    static let publishedPortsVersion: StoreKey = "meta/published-ports"
+    /// Rewritten whenever a cluster port is claimed.
+    static let clusterPortsVersion: StoreKey = "meta/cluster-ports"
+    static let clusterPorts: StoreKey = "cluster-port/"
+    static func clusterPortClaim(_ machine: MachineID) -> StoreKey { "cluster-port/claim/\(machine)" }
+    static func clusterPortBackend(_ machine: MachineID) -> StoreKey { "cluster-port/backend/\(machine)" }
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }
 

@@ -24,6 +24,8 @@ package final class Repositories: Sendable {
     package let networks: Networks
     /// Where the VMs of a cluster are on their networks.
     package let endpoints: Endpoints
+    /// Ports that every node forwards.
+    package let clusterPorts: ClusterPortClaims
     /// Operations.
     package let operations: Operations
     /// Events: what happened.
@@ -70,6 +72,7 @@ package final class Repositories: Sendable {
         events = Events(core: core)
         runs = Runs(core)
         endpoints = Endpoints(core: core)
+        clusterPorts = ClusterPortClaims(core: core)
         joinTokens = JoinTokens(core: core)
         trust = NodeTrust(core: core)
         fencing = Fencing(core: core)

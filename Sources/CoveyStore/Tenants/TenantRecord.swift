@@ -89,7 +89,7 @@ extension ChargedKey.Charge {
         self.init(
             amounts: [
                 .vms: 1, .cpus: Int64(spec.cpus), .memory: spec.memory.bytes, .disk: disk,
-                .ports: Int64(spec.ports.count),
+                .ports: Int64(spec.hostPorts.count),
             ], priority: spec.placement?.priority ?? 0, awaitsStorage: spec.task?.collect.isEmpty == false)
     }
 }

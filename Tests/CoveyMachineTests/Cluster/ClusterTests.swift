@@ -14,6 +14,7 @@ struct ClusterTests {
             try await grow(cluster, token)
             let far = try await spread(cluster)
             try await network(cluster, far)
+            try await ClusterPortSteps(cluster: cluster).run()
             try await forward(through: cluster.a, to: far)
             try await replicate(cluster, far)
             try await limit(cluster, far)
@@ -119,6 +120,7 @@ struct ClusterTests {
         try await eventually("three voters are ready", within: .seconds(180)) {
             try await cluster.a.status().nodes.count { $0.status.voter && $0.isReady } == 3
         }
+        #expect(try await cluster.a.status().nodes.allSatisfy { $0.status.etcdVersion?.hasPrefix("3.") == true })
     }
 
     /// Starts a web server on each node, from an image and a kernel that only one node has. Returns the one on node c.
@@ -275,7 +277,7 @@ struct ClusterTests {
 
     private func lose(_ cluster: LocalCluster, _ vm: String, usedToken: String) async throws {
         let (a, c) = (cluster.a, cluster.c)
-        try await c.stop()
+        try await ClusterPortSteps(cluster: cluster).stopDaemon(far: vm)
         try await eventually("its VM is unknown", within: .seconds(60)) {
             try await a.inspect(vm).status.phase == "unknown"
         }

@@ -145,7 +145,7 @@ struct LocalCluster: Sendable {
     }
 
     @discardableResult
-    private func script(_ words: [String], faultPoint: String? = nil, store: String? = nil) async throws -> Outcome {
+    func script(_ words: [String], faultPoint: String? = nil, store: String? = nil) async throws -> Outcome {
         var environment = ["COVEY": programs.covey, "COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"]
         environment.merge(settings) { $1 }
         environment["COVEY_FAULT_POINT"] = faultPoint

@@ -68,6 +68,8 @@ struct IsolationTests {
             ("host-network:use", open),
             ("host-port:use", Self.create { $0.ports = [PublishedPort(hostPort: 5432, guestPort: 80)] }),
             ("host-port:use", Self.change { $0.publish = [PublishedPort(hostPort: 22, guestPort: 22)] }),
+            ("host-port:use", Self.create { $0.clusterPorts = [PublishedPort(hostPort: 5432, guestPort: 80)] }),
+            ("host-port:use", Self.change { $0.clusterPorts = [PublishedPort(hostPort: 22, guestPort: 22)] }),
             ("host-nested:use", Self.create { $0.nested = true }),
             ("host-driver:use", Self.create { $0.driver = .firecracker }),
             ("host-build:use", { _ = try await $0.buildImage(.debian(suite: "sid")) }),

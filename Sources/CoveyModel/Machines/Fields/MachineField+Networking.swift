@@ -1,6 +1,6 @@
 extension MachineField {
     /// Interfaces, ports and access.
-    static let networking: [MachineField] = [networks, ports, egress, networkLimit, hostname, sshKeys]
+    static let networking: [MachineField] = [networks, ports, clusterPorts, egress, networkLimit, hostname, sshKeys]
 
     package static let networks = MachineField(
         "networks", flag: "network", Codecs.networks, example: "front:ip=10.90.0.7",
@@ -15,6 +15,16 @@ extension MachineField {
         read: { $0.spec.ports },
         create: { $0.ports = $1 },
         update: { ($0.publish, $0.unpublish) = ($1.added, $1.removed.map { HostPort($0) }) })
+
+    package static let clusterPorts = MachineField(
+        "clusterPorts", flag: "cluster-port", Codecs.ports, example: "0.0.0.0:8443:443",
+        about: "Publish a port or range on every node: [BIND:]HOST:GUEST[/udp]. BIND defaults to loopback.",
+        diff: .text("clusterPorts") {
+            $0.clusterPorts.isEmpty ? nil : $0.clusterPorts.map(\.description).joined(separator: ",")
+        },
+        read: { $0.spec.clusterPorts },
+        create: { $0.clusterPorts = $1 },
+        update: { ($0.clusterPorts, $0.removedClusterPorts) = ($1.added, $1.removed.map { HostPort($0) }) })
 
     package static let egress = MachineField(
         "egress", flag: "egress", Codecs.egress, example: "closed",

@@ -47,7 +47,8 @@ extension MachineResolution {
     /// The interfaces that a request means: the tenant's default network, where it names none and the node can.
     func networks(_ request: MachineRequest, tenant: Tenant) async throws -> [NetworkAttachment] {
         guard let asked = request.networks else {
-            let facts = try await request.ports.isEmpty ? context.networkFacts() : context.networks()
+            let isOptional = request.ports.isEmpty && request.clusterPorts.isEmpty
+            let facts = try await isOptional ? context.networkFacts() : context.networks()
             guard facts.available else { return [] }
             let network = try await defaultNetwork(tenant, facts)
             return [NetworkAttachment(network: Networks.defaultName, networkID: network?.metadata.id)]
@@ -90,7 +91,9 @@ extension MachineResolution {
     /// Errors: ``ErrorCode/conflict`` naming the program of the host that has one of the ports.
     ///
     /// - Parameter node: Whose ports they are; nil is this daemon's node. Errors: ``ErrorCode/unavailable`` for another.
-    func checkFree(_ ports: [PublishedPort], on node: NodeID? = nil) async throws {
+    func checkFree(_ published: [PublishedPort], cluster: [PublishedPort], on node: NodeID? = nil) async throws {
+        // A cluster port's address need not be this node's.
+        let ports = published + cluster.filter { $0.bind == nil || $0.isOnEveryAddress }
         guard !ports.isEmpty else { return }
         let node = node ?? context.settings.node
         // Of those that a machine publishes the store says whose they are, or that the request is a repeat.

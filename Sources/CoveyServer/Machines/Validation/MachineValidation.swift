@@ -29,7 +29,7 @@ package struct MachineValidation: Sendable {
         var spec = MachineSpec(request, cpus: defaults.cpus, memory: defaults.memory, accel: defaults.accel)
         try check(spec)
         if let ttl = request.ttl { try MachineLife.check(ttl, "--ttl") }
-        if request.networks == [], !request.ports.isEmpty {
+        if request.networks == [], !spec.hostPorts.isEmpty {
             throw CoveyError(
                 .invalid, "a VM without a network cannot publish ports", remedy: "omit --network none or --publish")
         }
@@ -78,7 +78,7 @@ package struct MachineValidation: Sendable {
         if let program = spec.program { try check(program) }
         try check(ready: spec.readyProbe, in: spec)
         try check(networks: spec.networks)
-        try PublishedPort.check(spec.ports)
+        try PublishedPort.check(spec.hostPorts)
         try spec.egress?.check()
         try spec.networkLimit?.check("--network-limit")
         try spec.diskLimit?.check("--disk-limit")

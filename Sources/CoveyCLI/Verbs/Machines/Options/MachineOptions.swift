@@ -95,6 +95,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.networks, note: "Replaces the default network; none disables networking.")
         var network: [NetworkArgument] = []
         @Option(.ports, short: "p") var publish: [PublishArgument] = []
+        @Option(.clusterPorts) var clusterPort: [PublishArgument] = []
         @Option(.egress) var egress: EgressPolicy?
         @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
         @Option(.hostname) var hostname: String?
@@ -105,6 +106,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         func apply(to request: inout MachineRequest) throws {
             request.networks = try network.networks()
             request.ports = publish.flatMap(\.ports)
+            request.clusterPorts = clusterPort.flatMap(\.ports)
             request.egress = egress
             request.networkLimit = networkLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
             request.runtimeOptions.hostname = hostname
@@ -187,6 +189,9 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(.networks, note: "Replaces the VM's networks; none removes all.") var network: [NetworkArgument] = []
     @Option(.ports, short: "p") var publish: [PublishArgument] = []
     @Option(help: "Unpublish a port or range: [BIND:]HOST[/udp]. Repeatable.") var unpublish: [UnpublishArgument] = []
+    @Option(.clusterPorts) var clusterPort: [PublishArgument] = []
+    @Option(help: "Remove a cluster port or range: [BIND:]HOST[/udp]. Repeatable.")
+    var noClusterPort: [UnpublishArgument] = []
     @Option(.egress, note: "Use network to inherit the policy of its networks.") var egress: EgressChoice?
     @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
     @Option(.env, short: "e", note: "Use KEY=VALUE, or KEY- to remove one.") var env: [KeyChange] = []
@@ -207,6 +212,8 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         change.egress = egress
         change.publish = publish.flatMap(\.ports)
         change.unpublish = unpublish.flatMap(\.ports)
+        change.clusterPorts = clusterPort.flatMap(\.ports)
+        change.removedClusterPorts = noClusterPort.flatMap(\.ports)
         change.networkLimit = networkLimit?.limit
         change.diskLimit = diskLimit?.limit
         change.networks = try network.networks()

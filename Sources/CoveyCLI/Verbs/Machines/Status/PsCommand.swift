@@ -79,7 +79,7 @@ enum MachineColumns {
             Column("MEMORY") { $0.spec.memory.description },
             Column("ADDRESS") { $0.status.addresses.first ?? "-" },
             Column("PORTS") { machine in
-                let ports = machine.status.ports
+                let ports = machine.status.ports + machine.spec.clusterPorts.map { "cluster:\($0)" }
                 guard ports.count > 2 else { return ports.isEmpty ? "-" : ports.joined(separator: ",") }
                 return "\(ports[0]),\(ports[1]),+\(ports.count - 2)"
             },

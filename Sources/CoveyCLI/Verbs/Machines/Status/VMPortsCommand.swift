@@ -24,6 +24,8 @@ struct VMPortsCommand: Verb {
                 Standard.error(
                     "covey: cannot list the listening ports of vm \(machine.metadata.name): \(error.message)\n")
             }
+            let nodes = client.isClusterWide ? try? await client.listNodes() : nil
+            let node = machine.status.node.map { id in nodes?.first { $0.metadata.id == id }?.metadata.name ?? "\(id)" }
             let columns: [Column<MachinePort>] = [
                 Column("PORT") { "\($0.port)/\($0.transport.rawValue)" },
                 Column("LISTENS") { $0.address?.description ?? "-" },
@@ -35,8 +37,12 @@ struct VMPortsCommand: Verb {
                 Column("PUBLISHED") { port in
                     port.published.isEmpty ? "-" : port.published.map(\.description).joined(separator: ", ")
                 },
+                Column("NODE") { $0.node ?? "-" },
+                Column("ON EVERY NODE") { port in
+                    port.clusterPorts.isEmpty ? "-" : port.clusterPorts.map(\.description).joined(separator: ", ")
+                },
             ]
-            try global.printed.list(MachinePort.all(of: machine, listening: listening), columns) {
+            try global.printed.list(MachinePort.all(of: machine, listening: listening, node: node), columns) {
                 "\($0.port)/\($0.transport.rawValue)"
             }
             return 0
@@ -60,9 +66,13 @@ struct MachinePort: Encodable, Hashable, Sendable {
     var reachable: [String] = []
     /// Ports of the host that lead there.
     var published: [PublishedPort] = []
+    /// Ports of every node that lead there.
+    @EmptyWhenAbsent var clusterPorts: [PublishedPort] = []
+    /// The node that has the VM and its published ports: its name, or its id if the caller may not read nodes.
+    var node: String?
 
     /// What listens in a machine, and what is published though nothing listens.
-    static func all(of machine: VirtualMachine, listening: [ListeningPort]) -> [MachinePort] {
+    static func all(of machine: VirtualMachine, listening: [ListeningPort], node: String? = nil) -> [MachinePort] {
         var ports = listening.sorted().map { seen in
             var port = MachinePort(
                 port: seen.port, transport: seen.transport, address: seen.address, program: seen.program, pid: seen.pid)
@@ -73,6 +83,9 @@ struct MachinePort: Encodable, Hashable, Sendable {
                 port.published = machine.spec.ports.filter {
                     $0.guestPort == seen.port && $0.transport == seen.transport
                 }
+                port.clusterPorts = machine.spec.clusterPorts.filter {
+                    $0.guestPort == seen.port && $0.transport == seen.transport
+                }
             }
             return port
         }
@@ -81,6 +94,10 @@ struct MachinePort: Encodable, Hashable, Sendable {
             port.published = [published]
             ports.append(port)
         }
+        for shared in machine.spec.clusterPorts where !ports.contains(where: { $0.clusterPorts.contains(shared) }) {
+            ports.append(MachinePort(port: shared.guestPort, transport: shared.transport, clusterPorts: [shared]))
+        }
+        for index in ports.indices { ports[index].node = node }
         return ports.sorted { ($0.port, $0.transport.rawValue) < ($1.port, $1.transport.rawValue) }
     }
 }
