@@ -28,6 +28,7 @@ package final class NodeAgent: Sendable {
     private let pools: PoolController
     private let quarantine: Quarantine
     private let incoming: IncomingMachines
+    private let dataTransfers: TransferController?
     private let extraHooks: @Sendable (MachineContext) -> [any MachineHook]
     private let workers = Mutex<[MachineID: MachineAccess]>([:])
     private let unreadable = Mutex<[SetAside]>([])
@@ -41,16 +42,15 @@ package final class NodeAgent: Sendable {
         services = NodeServices(host)
         node = services.node
         repositories = host.repositories
-        incoming = IncomingMachines(services)
         artifacts = ArtifactController(
-            node, repositories: repositories, images: host.images, kernels: host.kernels, local: services.artifacts,
-            builder: services.builder, spool: services.spool, progress: progress)
+            node, repositories: repositories, images: host.images, local: services.artifacts,
+            builder: services.builder, spool: services.spool, inventory: services.inventory, progress: progress)
         volumes = VolumeController(
             node, records: repositories.volumes, operations: repositories.operations, machines: services.machines,
             library: host.volumes, gate: services.volumeGate, progress: progress)
         snapshots = SnapshotController(
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
-            files: services.snapshotFiles)
+            files: services.snapshotFiles, recorder: services.recorder)
         pools = PoolController(node, repositories: repositories, memoryLeft: host.memoryLeft)
         storage = NodeStorage(
             node: node, repositories: repositories, images: host.images, kernels: host.kernels, volumes: host.volumes,
@@ -59,8 +59,12 @@ package final class NodeAgent: Sendable {
             node: node, repositories: repositories, images: host.images, drivers: services.drivers,
             layers: services.layers, templates: services.templates, snapshots: services.snapshotFiles)
         quarantine = Quarantine(
-            node: node, repositories: repositories, supervisor: host.supervisor, library: host.volumes,
-            loans: services.loans)
+            inventory: services.inventory, supervisor: host.supervisor, loans: services.loans, disks: host.disks,
+            layers: services.layers, snapshots: services.snapshotFiles)
+        dataTransfers = host.peers.map { [services, snapshotTransfer] in
+            TransferController(services, peers: $0, snapshots: snapshotTransfer)
+        }
+        incoming = IncomingMachines(services, transfers: dataTransfers)
         services.loans.whenReturned { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
     }
 
@@ -84,6 +88,8 @@ package final class NodeAgent: Sendable {
                 try removeTree("\(layout.machines)/\(name)")
             }
         }
+        let change = StoreChange(inventory: services.inventory, disks: services.host.disks, supervisor: supervisor)
+        try await node.overOutages { try await change.apply() }
         if services.host.peers != nil { try await incoming.removeAbandoned() }
         try await forgetFinishedRuns()
         try await taskOutputs.removeAbandoned(services)
@@ -96,9 +102,13 @@ package final class NodeAgent: Sendable {
         try await node.overOutages { try await overlay?.load() }
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask { try await overlay?.run() }
-            group.addTask { try await self.artifacts.run { self.wakeActive() } }
-            group.addTask { await self.services.artifactCopies.run(self.node.logger) { self.wakeActive() } }
-            group.addTask { try await self.volumes.run { self.wakeActive() } }
+            group.addTask { try await self.artifacts.run { self.dataChanged([.image, .kernel]) } }
+            group.addTask {
+                await self.services.artifactCopies.run(self.node.logger) { self.dataChanged([.image, .kernel]) }
+            }
+            group.addTask { try await self.volumes.run { self.dataChanged([.volume]) } }
+            group.addTask { try await self.services.recorder.run() }
+            group.addTask { try await self.dataTransfers?.run() }
             group.addTask {
                 try await self.services.disk.run(changed: self.wakeActive, collect: self.taskOutputs.collect)
             }
@@ -122,6 +132,7 @@ package final class NodeAgent: Sendable {
                 switch change {
                 case .listed(let listing):
                     unreadable.withLock { $0 = listing.setAside }
+                    services.recorder.note(all: [.vm])
                     try await saySetAside()
                     try await networks.listed(listing.items)
                     // A machine whose record cannot be read may need what nobody else does.
@@ -131,11 +142,13 @@ package final class NodeAgent: Sendable {
                     hasSwept = true
                     wake(listing.items, &group)
                 case .updated(let machine):
+                    services.recorder.note(.vm, machine.metadata.id)
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
                     vm.post(Reconcile())
                     vm.run?.interruptIfDue(for: machine, clock: node.clock)
                 case .removed(let id):
+                    services.recorder.note(.vm, id)
                     await networks.removed(id)
                     workersChanged.notify()
                     worker(id)?.vm.post(Reconcile())
@@ -175,6 +188,12 @@ package final class NodeAgent: Sendable {
 
     /// Removes a leak by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for an unreadable record.
     package func purge(_ id: String) async throws { try await quarantine.purge(id) }
+
+    /// Gives the data of a leak a record. Nil keeps its name or tenant. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
+    package func recover(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
+        defer { services.recorder.note(all: [.volume]) }
+        return try await quarantine.recover(id, as: name, in: tenant)
+    }
 
     /// Live progress of transfers from other nodes; nil outside a cluster.
     package var transfers: ProgressBoard? { node.settings.address == nil ? nil : services.artifactCopies.progress }
@@ -237,6 +256,11 @@ package final class NodeAgent: Sendable {
             }
         }
         return worker.vm
+    }
+
+    private func dataChanged(_ kinds: [DataKind]) {
+        services.recorder.note(all: kinds)
+        wakeActive()
     }
 
     /// Reconciles every VM that is not at rest.
@@ -335,7 +359,7 @@ package final class NodeAgent: Sendable {
     private func resync() async throws {
         while true {
             try await node.clock.sleep(node.settings.resyncInterval)
-            wakeActive()
+            dataChanged(DataKind.allCases)
             try await wakeGradually(allWorkers.map(\.vm).filter(\.slot.state.isResting))
             guard services.host.peers != nil else { continue }
             do { try await forgetFinishedRuns() } catch let error as CoveyError {

@@ -16,11 +16,13 @@ package final class NodeContext: Sendable {
     let settings: NodeSettings
     let faults: FaultPoints
     let makeSeed: @Sendable () -> [UInt8]
+    let notes: DataNotes
     let health = Mutex(NodeHealth())
 
     init(_ host: MachineHost) {
         id = host.node
         layout = host.layout
+        notes = DataNotes(host.layout)
         clock = host.clock
         pool = host.pool
         logger = host.logger

@@ -5,6 +5,8 @@ final class NodeServices: Sendable {
     let host: MachineHost
     let node: NodeContext
     let machines: NodeMachines
+    let inventory: NodeInventory
+    let recorder: InventoryRecorder
     let drivers: Drivers
     let disk: DiskMonitor
     let channels: ExecChannels
@@ -33,6 +35,8 @@ final class NodeServices: Sendable {
         self.host = host
         node = NodeContext(host)
         machines = NodeMachines(repositories.machines, on: node.id)
+        inventory = NodeInventory(node, host: host)
+        recorder = InventoryRecorder(inventory, isInCluster: host.peers != nil)
         drivers = Drivers(all: host.drivers, node: node)
         disk = DiskMonitor(node, diskLeft: host.diskLeft, reserve: host.reserve)
         channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock, disk: disk)

@@ -3,17 +3,18 @@ internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
+internal import Glibc
 
 /// The leaks found by one scan.
 private struct LeakList {
     /// What kind of thing it is; its id is the kind, a colon and the name.
     enum Kind: String, CaseIterable {
-        case process, folder, sockets, memory, volume, record, handle
+        case process, sockets, memory, record, handle
 
         /// Whether it is removed on request; what cannot be read is kept.
         var isRemovable: Bool {
             switch self {
-            case .process, .folder, .sockets, .memory, .volume: true
+            case .process, .sockets, .memory: true
             case .record, .handle: false
             }
         }
@@ -28,17 +29,29 @@ private struct LeakList {
 
 /// Host objects that carry this instance's name but belong to no record. They are removed only on request.
 struct Quarantine: Sendable {
-    let node: NodeContext
-    let repositories: Repositories
+    let inventory: NodeInventory
     let supervisor: any ProcessSupervisor
-    let library: any VolumeLibrary
     let loans: DiskLoans
+    let disks: any MachineDiskStore
+    let layers: DiskLayers
+    let snapshots: SnapshotFiles
+    /// A purge must not remove what is being recovered.
+    private let turns = Turns<Int>()
 
-    /// What is quarantined on this node.
+    private var node: NodeContext { inventory.node }
+    private var repositories: Repositories { inventory.repositories }
+
+    /// What is quarantined on this node. Nothing is while the records are known to be outdated.
     func leaks() async throws -> [Leak] {
+        guard try await !repositories.restores.isPending() else { return [] }
+        let data = try await inventory.quarantined()
+        return try await leftovers() + node.pool.run { try data.map { try Leak($0) } }
+    }
+
+    /// All that is not data.
+    private func leftovers() async throws -> [Leak] {
         let runs = try await repositories.runs.list(node.id)
         let machines = try await repositories.machines.list(node: node.id)
-        let known = Set(machines.items.map { "\($0.metadata.id)" })
         let copying = machines.items.map(\.metadata.id).filter { loans.isLent($0) }
         let active =
             runs.items.map { ($0.machine, $0.generation) }
@@ -56,21 +69,12 @@ struct Quarantine: Sendable {
                 .process, process.name, at: "pid \(process.identity.pid)", "\(what) without a record (\(state))")
         }
         let layout = node.layout
-        let (folders, memories, sockets) = try await node.pool.run {
-            (try listFolder(layout.machines), try listFolder(layout.memory), try listFolder(layout.runs))
+        let (memories, sockets) = try await node.pool.run {
+            (try listFolder(layout.memory), try listFolder(layout.runs))
         }
-        let superseded = "data from before a failover or migration"
-        for name in folders {
-            guard let id = MachineID(String(name.prefix { $0 != "." })) else { continue }
-            if name != "\(id)" {
-                found.add(.folder, name, at: "\(layout.machines)/\(name)", superseded)
-            } else if !known.contains(name) {
-                let hasMoved = (try? await repositories.machines.get(id)) != nil
-                found.add(
-                    .folder, name, at: layout.folder(id), hasMoved ? superseded : "a VM directory without a record")
-            } else if case .unreadable(let reason) = HandleFile.read(layout.handle(id)) {
-                found.add(.handle, name, at: layout.handle(id), "the handle cannot be read: \(reason)")
-            }
+        for id in machines.items.map(\.metadata.id) {
+            guard case .unreadable(let reason) = HandleFile.read(layout.handle(id)) else { continue }
+            found.add(.handle, "\(id)", at: layout.handle(id), "the handle cannot be read: \(reason)")
         }
         for name in memories where !current.contains(name) {
             found.add(.memory, name, at: "\(layout.memory)/\(name)", "guest memory without a run record")
@@ -78,19 +82,8 @@ struct Quarantine: Sendable {
         for name in sockets where !tails.contains(name) {
             found.add(.sockets, name, at: "\(layout.runs)/\(name)", "a socket directory without a run record")
         }
-        let volumes = try await repositories.volumes.list()
-        let recorded = Set(volumes.items.filter { $0.status.node ?? node.id == node.id }.map(\.metadata.id))
-        let shelf = parentFolder(library.place(VolumeID(high: 0, low: 0)))
-        for name in try await node.pool.run({ fileExists(shelf) ? try listFolder(shelf) : [] })
-        where name.contains(".aside-") { found.add(.folder, name, at: "\(shelf)/\(name)", superseded) }
-        for record in volumes.setAside {
+        for record in try await repositories.volumes.list().setAside {
             found.add(.record, "\(record.key)", at: "\(record.key)", "the record cannot be read: \(record.reason)")
-        }
-        for id in try await library.list() where !recorded.contains(id) {
-            // One whose record cannot be read is not lost.
-            guard !volumes.setAside.contains(where: { "\($0.key)".contains("\(id)") }) else { continue }
-            let hasMoved = volumes.items.contains { $0.metadata.id == id }
-            found.add(.volume, "\(id)", at: library.place(id), hasMoved ? superseded : "volume data without a record")
         }
         return found.leaks
     }
@@ -105,7 +98,53 @@ struct Quarantine: Sendable {
     /// Removes one thing from quarantine by its id. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` for what
     /// is kept because it cannot be read.
     func purge(_ id: String) async throws {
-        guard let leak = try await leaks().first(where: { $0.id == id }),
+        try await turns.run(0) {
+            guard let data = try await data(id) else { return try await purgeLeftover(id) }
+            try await purge(data.entry)
+        }
+    }
+
+    /// See ``NodeAgent/recover(_:as:in:)``.
+    func recover(_ id: String, as name: String?, in tenant: Tenant?) async throws -> ResourceReference {
+        try await turns.run(0) {
+            guard let data = try await data(id) else {
+                throw CoveyError.notFound("quarantined data", id, remedy: "list it: covey doctor --leaks")
+            }
+            let recovery = DataRecovery(
+                inventory: inventory, disks: disks, layers: layers, loans: loans, supervisor: supervisor)
+            return try await recovery.recover(data, as: name, in: tenant)
+        }
+    }
+
+    private func data(_ id: String) async throws -> NodeInventory.Quarantined? {
+        try await repositories.restores.requireFinished()
+        return try await inventory.quarantined().first { $0.entry.leakID == id }
+    }
+
+    private func purge(_ entry: NodeInventory.Entry) async throws {
+        guard let id = MachineID(entry.id) else { return }
+        switch entry.kind {
+        case .vm, .replica:
+            try await disks.release(at: "\(entry.path)/root")
+            try await node.pool.run { try removeTree(entry.path) }
+            try await layers.collect()
+        case .volume where entry.suffix.isEmpty: try await inventory.volumes.remove(id.retyped())
+        case .volume: try await node.pool.run { try removeTree(entry.path) }
+        case .snapshot: try await snapshots.removeFiles(id.retyped())
+        case .image:
+            if let user = try await inventory.dependents(ofImage: entry.id).first {
+                throw CoveyError(
+                    .conflict, "cannot remove \(entry.leakID): \(user.entry.leakID) needs it",
+                    remedy: "purge or recover that first")
+            }
+            try await inventory.images.remove(id.retyped())
+        case .kernel: try await inventory.kernels.remove(id.retyped())
+        }
+        try await inventory.change { $0.retained.remove(entry.id) }
+    }
+
+    private func purgeLeftover(_ id: String) async throws {
+        guard let leak = try await leftovers().first(where: { $0.id == id }),
             let kind = LeakList.Kind(rawValue: leak.kind)
         else { throw CoveyError.notFound("leak", id, remedy: "list them: covey doctor --leaks") }
         guard kind.isRemovable else {
@@ -122,9 +161,41 @@ struct Quarantine: Sendable {
                 _ = try await supervisor.waitForExit(name)
             }
             try await supervisor.forget(name)
-        case .folder, .sockets, .memory: try await node.pool.run { try removeTree(place) }
-        case .volume: if let id = VolumeID(name) { try await library.remove(id) }
+        case .sockets, .memory: try await node.pool.run { try removeTree(place) }
         case .record, .handle: break
         }
+    }
+}
+
+extension NodeInventory.Entry {
+    fileprivate var leakKind: String { kind == .vm || !suffix.isEmpty ? "folder" : kind.rawValue }
+    fileprivate var leakID: String { "\(leakKind):\(id)\(suffix)" }
+}
+
+extension Leak {
+    /// Blocks.
+    fileprivate init(_ data: NodeInventory.Quarantined) throws {
+        let entry = data.entry
+        self.init(id: entry.leakID, kind: entry.leakKind, name: entry.path, reason: data.reason)
+        (resource, tenant) = (data.note.name.map { "\(entry.kind.rawValue) \($0)" }, data.note.tenant)
+        var paths = [entry.path]
+        if entry.kind == .snapshot {
+            let directory = parentFolder(entry.path)
+            paths = try listFolder(directory).filter { $0.hasPrefix(entry.id) }.map { "\(directory)/\($0)" }
+        }
+        var bytes: Int64 = 0
+        while let path = paths.popLast() {
+            var facts = stat()
+            // It may be removed meanwhile.
+            guard lstat(path, &facts) == 0 else { continue }
+            if facts.st_mode & S_IFMT == S_IFDIR {
+                paths += ((try? listFolder(path)) ?? []).map { "\(path)/\($0)" }
+                continue
+            }
+            bytes += Int64(facts.st_blocks) * 512
+            let written = Timestamp(milliseconds: Int64(facts.st_mtim.tv_sec) * 1000)
+            modifiedAt = max(modifiedAt ?? written, written)
+        }
+        size = ByteCount(bytes)
     }
 }

@@ -144,6 +144,7 @@ struct CopyGuestLauncher: Sendable {
     ) async throws -> ([DiskPlan], [GuestMount]) {
         let id = machine.metadata.id
         try await node.pool.run { try makeFolder(node.layout.folder(id)) }
+        try await disks.checkNotLost(of: machine, at: node.layout.disk(id), over: artifacts.image)
         let root = try await disks.provision(
             at: node.layout.disk(id), over: artifacts.image, size: machine.spec.disk, for: driver)
         var plans = DiskPlan.system(root: root, tools: artifacts.kernel.tools)

@@ -30,6 +30,7 @@ struct DiskCloner: Sendable {
                     resource: ResourceReference("vm", name))
             }
             let image = try await images.image(base)
+            try await disks.checkNotLost(of: source, at: node.layout.disk(machine), over: image)
             // It is there, so this makes nothing but finds it, and attaches what has to be attached.
             let disk = try await disks.create(at: node.layout.disk(machine), over: image, size: nil)
             let made: StoredImage
@@ -51,9 +52,10 @@ struct DiskCloner: Sendable {
             let machine = try await present(source)
             try MachineClone.check(machine)
             let hasFiles = try await node.pool.run { fileExists(node.layout.folder(source.machine)) }
-            guard hasFiles, let base = machine.spec.imageID else { return }
+            guard hasFiles || machine.needsExistingDisk, let base = machine.spec.imageID else { return }
             let image = try await images.image(base)
             let (from, to) = (node.layout.disk(source.machine), node.layout.disk(id))
+            try await disks.checkNotLost(of: machine, at: from, over: image)
             try await node.pool.run { try makeFolder(node.layout.folder(id)) }
             try await disks.remove(at: to)
             try await disks.copy(from: from, to: to, over: image)

@@ -16,30 +16,31 @@ final class ArtifactController: Sendable {
     private let node: NodeContext
     private let repositories: Repositories
     private let images: any ImageLibrary
-    private let kernels: any KernelLibrary
     private let local: LocalArtifacts
     private let builder: ArtifactBuilder
     private let spool: UploadSpool
+    private let inventory: NodeInventory
     private let progress: ProgressBoard
     private let state = Mutex(State())
 
     init(
-        _ node: NodeContext, repositories: Repositories, images: any ImageLibrary, kernels: any KernelLibrary,
-        local: LocalArtifacts, builder: ArtifactBuilder, spool: UploadSpool, progress: ProgressBoard
+        _ node: NodeContext, repositories: Repositories, images: any ImageLibrary,
+        local: LocalArtifacts, builder: ArtifactBuilder, spool: UploadSpool, inventory: NodeInventory,
+        progress: ProgressBoard
     ) {
         self.node = node
         self.repositories = repositories
         self.images = images
-        self.kernels = kernels
         self.local = local
         self.builder = builder
         self.spool = spool
+        self.inventory = inventory
         self.progress = progress
     }
 
     /// Runs until it is cancelled. `changed` is called whenever an image or kernel has become ready or has failed.
     func run(_ changed: @escaping @Sendable () -> Void) async throws {
-        try await sweep()
+        try await inventory.sweepArtifacts()
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask { [self] in
                 try await ControllerLoop<Image>(node).run(
@@ -112,7 +113,7 @@ final class ArtifactController: Sendable {
         if let image = try await ifFound({ try await repositories.images.get(id) }) {
             try await consider(image, changed)
         } else {
-            await drop("\(id)") { try await images.remove(id) }
+            await drop("\(id)") { try await inventory.remove(id) }
             changed()
         }
         return nil
@@ -122,7 +123,7 @@ final class ArtifactController: Sendable {
         if let kernel = try await ifFound({ try await repositories.kernels.get(id) }) {
             try await consider(kernel, changed)
         } else {
-            await drop("\(id)") { try await kernels.remove(id) }
+            await drop("\(id)") { try await inventory.remove(id) }
             changed()
         }
         return nil
@@ -167,7 +168,7 @@ final class ArtifactController: Sendable {
             remove: { [self] in
                 try await images.release(image.spec.source)
                 try await spool.removeInputs(of: image)
-                try await images.remove(id)
+                try await inventory.remove(id)
                 try await repositories.images.remove(id)
             },
             refusal: { [self] in
@@ -214,7 +215,7 @@ final class ArtifactController: Sendable {
             },
             remove: { [self] in
                 try await spool.removeInputs(of: kernel)
-                try await kernels.remove(id)
+                try await inventory.remove(id)
                 try await repositories.kernels.remove(id)
             })
     }
@@ -328,18 +329,6 @@ final class ArtifactController: Sendable {
             }
         } catch {
             node.logger.debug("cannot update an operation", metadata: ["error": "\(error)"])
-        }
-    }
-
-    /// Removes half-made files, and finished ones whose record is gone.
-    private func sweep() async throws {
-        let images = try await repositories.images.list()
-        if images.setAside.isEmpty {
-            _ = try await self.images.sweep(keeping: Set(images.items.map(\.metadata.id)))
-        }
-        let kernels = try await repositories.kernels.list()
-        if kernels.setAside.isEmpty {
-            _ = try await self.kernels.sweep(keeping: Set(kernels.items.map(\.metadata.id)))
         }
     }
 }

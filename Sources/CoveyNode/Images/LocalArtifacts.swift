@@ -56,7 +56,8 @@ final class LocalArtifacts: Sendable {
             case .pending, .building: return nil
             case .failed:
                 throw CoveyError(
-                    .failure, "\(reference) failed to build", remedy: error?.remedy, resource: reference,
+                    .failure, "\(reference) \(error?.code == .notFound ? "is missing" : "failed to build")",
+                    remedy: error?.remedy, resource: reference,
                     cause: error)
             case .deleting: throw CoveyError(.conflict, "\(reference) is being deleted", resource: reference)
             }
@@ -65,6 +66,23 @@ final class LocalArtifacts: Sendable {
         let (storedImage, storedKernel) = (try await local(image), try await local(kernel))
         guard let storedImage, let storedKernel else { return nil }
         return BootArtifacts(image: storedImage, kernel: storedKernel, configuration: image.status.configuration)
+    }
+
+    /// Fetches an image or kernel for good. Returns false until it is here. Errors: why it cannot be fetched.
+    func obtain(_ artifact: ArtifactID) async throws -> Bool {
+        func require(_ state: ArtifactState, _ what: String) throws {
+            if state != .ready { throw CoveyError(.conflict, "\(what) is \(state.rawValue)", remedy: "try again") }
+        }
+        switch artifact {
+        case .image(let id):
+            let image = try await repositories.images.get(id)
+            try require(image.status.state, "image \(image.metadata.name)")
+            return try await local(image) != nil
+        case .kernel(let id):
+            let kernel = try await repositories.kernels.get(id)
+            try require(kernel.status.state, "kernel \(kernel.metadata.name)")
+            return try await local(kernel) != nil
+        }
     }
 
     /// Whether this node looks after an image. One that nobody looks after is taken, where its content is here or still to

@@ -15,7 +15,7 @@ struct Arrival {
     let volumes: any VolumeLibrary
 
     private var folder: String { vm.layout.folder(vm.id) }
-    private var marker: String { "\(folder)/move" }
+    private var marker: String { MoveMarker.path(in: folder) }
 
     /// Idempotent. Until it succeeds, nothing else may look at the VM's files.
     func complete() async throws {
@@ -29,23 +29,21 @@ struct Arrival {
             try await vm.setCondition("Ready", .no, reason: "DisksMissing", error.description, current: machine)
             throw error
         }
+        await vm.node.confirm(.vm, "\(vm.id)", generation: move.number)
+        try await vm.node.confirm(move.volumes, in: vm.store.volumes)
     }
 
     /// The volumes that were installed for the target of a live migration; nil if the files are not that run's. Blocks.
     func volumes(installedForRun generation: Int64) throws -> [VolumeID]? {
-        let words = fileExists(marker) ? try readText(marker).split(separator: " ").map(String.init) : []
-        return words.contains("live-\(generation)") ? words.compactMap { VolumeID($0) } : nil
-    }
-
-    /// An abandoned live migration leaves its number to the next move, which must not take its files for its own.
-    private static func mark(_ move: MachineMove) -> String {
-        guard let run = move.run else { return "\(move.number)" }
-        return (["\(move.number)", "live-\(run)"] + move.volumes.map(\.description)).joined(separator: " ")
+        let move = try MoveMarker.read(in: folder, at: vm.clock.now())?.move
+        return move?.run == generation ? move?.volumes : nil
     }
 
     func install(_ copy: StoredCopy, _ move: MachineMove) async throws {
         let (folder, marker, pool) = (folder, marker, vm.pool)
-        let (begun, done) = ("\(Self.mark(move)) begun", Self.mark(move))
+        let (begun, done) = (
+            MoveMarker(move: move, isComplete: false).text, MoveMarker(move: move, isComplete: true).text
+        )
         let state = try await pool.run { fileExists(marker) ? try readText(marker) : nil }
         if state != done {
             let header = move.hasCopy ? try await pool.run { try copy.settle() } : nil

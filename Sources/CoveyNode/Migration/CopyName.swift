@@ -7,12 +7,14 @@ enum CopyName {
     static let root = "root"
     /// Begins the names of other files of the VM's directory.
     static let files = "vm/"
+    /// Begins the names of volumes.
+    static let volumes = "volume-"
 
-    static func volume(_ id: VolumeID) -> String { "volume-\(id)" }
+    static func volume(_ id: VolumeID) -> String { "\(volumes)\(id)" }
 
     /// Whether a name is one of these, and stays inside the copy's directory.
     static func isValid(_ name: String) -> Bool {
-        if name.hasPrefix("volume-") { return VolumeID(String(name.dropFirst("volume-".count))) != nil }
+        if name.hasPrefix(volumes) { return VolumeID(String(name.dropFirst(volumes.count))) != nil }
         let parts = name.split(separator: "/", omittingEmptySubsequences: false)
         return name == root
             || name.hasPrefix(files) && parts.allSatisfy { !["", ".", ".."].contains($0) && !$0.contains("\0") }

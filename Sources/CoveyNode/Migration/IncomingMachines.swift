@@ -10,10 +10,13 @@ final class IncomingMachines: MachineReceiver {
     private let node: NodeContext
     private let copies: IncomingCopies
     private let runs: Runs
+    private let transfers: TransferController?
+    private let recorder: InventoryRecorder
     private let incomingRun: @Sendable (MachineID) -> IncomingRun
     private let mayHaveLeftovers = Atomic(false)
 
-    init(_ services: NodeServices) {
+    init(_ services: NodeServices, transfers: TransferController?) {
+        (self.transfers, recorder) = (transfers, services.recorder)
         (node, copies, runs) = (services.node, services.incoming, services.host.repositories.runs)
         incomingRun = { IncomingRun($0, services: services) }
     }
@@ -25,7 +28,11 @@ final class IncomingMachines: MachineReceiver {
     }
 
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
+        if let transfers, header.id.hasPrefix(TransferController.copyPrefix) {
+            return try await transfers.receive(header, from: sender, next: next)
+        }
         try await copies.receive(header, from: sender, next: next)
+        if header.base == nil { recorder.note(.vm, header.machine) }
     }
 
     func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) async throws {

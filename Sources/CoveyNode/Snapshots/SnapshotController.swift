@@ -9,15 +9,19 @@ final class SnapshotController: Sendable {
     private let operations: Operations
     private let machines: NodeMachines
     private let files: SnapshotFiles
+    private let recorder: InventoryRecorder
     private let loop: ControllerLoop<Snapshot>
 
-    init(_ node: NodeContext, records: Snapshots, operations: Operations, machines: NodeMachines, files: SnapshotFiles)
-    {
+    init(
+        _ node: NodeContext, records: Snapshots, operations: Operations, machines: NodeMachines, files: SnapshotFiles,
+        recorder: InventoryRecorder
+    ) {
         self.node = node
         self.records = records
         self.operations = operations
         self.machines = machines
         self.files = files
+        self.recorder = recorder
         loop = ControllerLoop(node)
     }
 
@@ -32,6 +36,7 @@ final class SnapshotController: Sendable {
     }
 
     private func reconcile(_ id: SnapshotID) async throws -> Duration? {
+        recorder.note(.snapshot, id)
         let snapshot: Snapshot
         do {
             snapshot = try await records.get(id)
@@ -43,11 +48,7 @@ final class SnapshotController: Sendable {
         if snapshot.spec.deleting {
             // Who is about to begin with it needs it for a moment only.
             let local = try await machines.list()
-            let isNeeded = local.contains { machine in
-                machine.beginsAsCopy && machine.spec.origin?.template == id.template && !machine.spec.deleting
-                    && machine.spec.wanted != .stopped && machine.status.phase != .failed
-            }
-            if isNeeded { return .seconds(1) }
+            if local.contains(where: { $0.needsSnapshot(id) }) { return .seconds(1) }
             for machine in local
             where machine.beginsAsCopy && machine.isItsOwnOrigin && machine.spec.origin?.template == id.template {
                 try await machines.writer(machine.metadata.id).updateSpec { $0.origin = nil }
@@ -81,5 +82,13 @@ final class SnapshotController: Sendable {
                 // It is final already, or was pruned.
             }
         }
+    }
+}
+
+extension VirtualMachine {
+    /// Whether it is about to start from a snapshot.
+    func needsSnapshot(_ id: SnapshotID) -> Bool {
+        beginsAsCopy && spec.origin?.template == id.template && !spec.deleting && spec.wanted != .stopped
+            && status.phase != .failed
     }
 }

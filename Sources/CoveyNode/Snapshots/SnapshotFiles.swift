@@ -86,11 +86,15 @@ final class SnapshotFiles: Sendable {
 
     /// Removes a snapshot's files and then its record, so that a failure can be retried. Idempotent.
     func remove(_ template: TemplateID) async throws {
+        try await removeFiles(template)
+        try await records.remove(template.snapshot)
+    }
+
+    func removeFiles(_ template: TemplateID) async throws {
         try await node.pool.run { try self.directory(template).remove() }
         try await disks.remove(at: node.layout.snapshotDisk(template))
         try node.faults.reach("snapshot.files")
         try await layers.collect()
-        try await records.remove(template.snapshot)
     }
 }
 

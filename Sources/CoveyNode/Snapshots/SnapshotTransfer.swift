@@ -2,6 +2,7 @@ package import CoveyModel
 internal import CoveyStorage
 internal import CoveyStore
 internal import CoveySystem
+internal import Glibc
 internal import Logging
 
 /// Exports and imports snapshots as single files.
@@ -19,6 +20,15 @@ package struct SnapshotTransfer: Sendable {
     package func exportSnapshot(
         _ snapshot: Snapshot, output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
+        try await withFiles(of: snapshot) { manifest, files, directory in
+            try await SnapshotArchive.send(manifest, files, in: directory, node.pool, output: output)
+        }
+    }
+
+    /// Gives `body` the names of a snapshot's files, with its disk flattened, and their temporary directory.
+    func withFiles(
+        of snapshot: Snapshot, _ body: (SnapshotManifest, [String], String) async throws -> Void
+    ) async throws {
         try snapshot.checkUsable()
         // A template holds what it is made of, whoever removes the snapshot; a daemon that begins removes the template.
         let copy = TemplateID(high: .random(in: .min ... .max), low: .random(in: .min ... .max))
@@ -26,8 +36,7 @@ package struct SnapshotTransfer: Sendable {
             do {
                 let (manifest, files) = try await prepareExport(of: snapshot, as: copy)
                 try node.faults.reach("export.prepared")
-                try await SnapshotArchive.send(
-                    manifest, files, in: templates.directory(copy).folder, node.pool, output: output)
+                try await body(manifest, files, templates.directory(copy).folder)
             } catch let fault as FaultInjected {
                 throw fault
             } catch {
@@ -35,6 +44,30 @@ package struct SnapshotTransfer: Sendable {
                 throw error
             }
             await undo("an export") { try await endExport(copy) }
+        }
+    }
+
+    /// Puts the files that another node of the cluster has sent in place, and leaves the record as it is. Idempotent.
+    func install(_ template: TemplateID, from directory: String) async throws {
+        guard let disks = layers.disks else {
+            throw CoveyError(.unsupported, "this node's root disks do not support layers")
+        }
+        try await snapshots.removeFiles(template)
+        let (kept, disk) = (snapshots.directory(template), "\(directory)/\(SnapshotArchive.disk)")
+        try await node.pool.run {
+            try removeFile("\(disk).link")
+            try check("link", disk) { link(disk, "\(disk).link") }
+            guard var run = try RunRecord.read("\(directory)/run.json") else { return }
+            let staging = try kept.stage()
+            for name in ["state", "tools"] {
+                try check("link", name) { link("\(directory)/\(name)", "\(staging)/\(name)") }
+            }
+            run.template = nil
+            try kept.publish(run)
+        }
+        try await layers.withChainsLocked {
+            try await disks.adopt(
+                "\(disk).link", at: node.layout.snapshotDisk(template), as: node.layout.layer(template, run: 0))
         }
     }
 

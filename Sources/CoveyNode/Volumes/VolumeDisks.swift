@@ -42,6 +42,13 @@ final class VolumeDisks: Sendable {
             let volume = try await volume(mount)
             switch volume.status.state {
             case .ready:
+                guard volume.status.node ?? node.id == node.id else {
+                    let name = machine.metadata.name
+                    throw CoveyError(
+                        .conflict, "volume \(mount.volume) is on another node than vm \(name)",
+                        remedy: "detach it: covey volume detach \(mount.volume) \(name)",
+                        resource: ResourceReference("volume", mount.volume))
+                }
                 guard isBusy(volume, for: mount) else { continue }
                 // Only a copy guest also keeps readers out.
                 return .busy(isMountedByCopy: gate.isBusy(volume.metadata.id, readOnly: true))
@@ -49,7 +56,7 @@ final class VolumeDisks: Sendable {
             case .failed, .deleting:
                 throw CoveyError(
                     .conflict, "volume \(mount.volume) is \(volume.status.state.rawValue)",
-                    resource: ResourceReference("volume", mount.volume))
+                    resource: ResourceReference("volume", mount.volume), cause: volume.status.lastError)
             }
         }
         return .ready

@@ -1,13 +1,9 @@
 internal import CoveyModel
 internal import CoveyScheduler
 internal import CoveyStore
-internal import CoveySystem
 
-/// Requests migrations: of one VM, or of all VMs of a node.
+/// Requests the migration of a VM.
 struct Migrations {
-    /// How long a drain waits for one VM.
-    private static let limit = Duration.seconds(6 * 3600)
-
     struct Requested {
         let machine: VirtualMachine
         let operation: Operation?
@@ -26,20 +22,11 @@ struct Migrations {
         _ machine: VirtualMachine, to named: NodeID?, mode: MigrationMode, requestID: String?
     ) async throws -> Requested {
         let (name, source) = (machine.metadata.name, try machine.boundNode())
-        guard context.peers != nil else {
-            throw CoveyError(.conflict, "this host is not in a cluster", remedy: "see covey cluster init --help")
-        }
+        try await context.requireMember(source, toMove: "vm \(name)")
         try await repositories.nodes.require(.migration)
+        try await repositories.restores.requireFinished()
         try machine.checkMovable()
         try await repositories.moves.volumes(of: machine)
-        let (node, isSilent) = (
-            try await repositories.nodes.get(source), try await !context.silent(among: [source]).isEmpty
-        )
-        guard !isSilent, node.status.address != nil else {
-            throw CoveyError(
-                .unavailable, "vm \(name) cannot move: node \(node.metadata.name) is silent or has not joined",
-                remedy: "see covey cluster status", retryable: false)
-        }
         let target = try await repositories.target(for: machine, among: named, from: context.settings.node)
         let (mode, notLive) = try await resolve(mode, for: machine)
         let request = MigrationRequest(machine.metadata.id, to: target, mode: mode)
@@ -72,36 +59,6 @@ struct Migrations {
             machine.status.driver ?? .qemu == .qemu ? .suspend : .cold,
             machine.status.phase == .running ? obstacle : nil
         )
-    }
-
-    /// One VM at a time, so that each decision sees where the others have gone.
-    func drain(_ node: Node, report: (DrainStep) async throws -> Void) async throws {
-        try await repositories.nodes.update(node.metadata.id) { $0.spec.cordoned = true }
-        for listed in try await repositories.machines.list(node: node.metadata.id).items {
-            guard let machine = try await ifFound({ try await repositories.machines.get(listed.metadata.id) }),
-                machine.status.node == node.metadata.id, !machine.spec.deleting
-            else { continue }
-            var step = DrainStep(vm: machine.metadata.name, tenant: machine.metadata.tenant)
-            do {
-                let asked = try await request(machine, to: nil, mode: .auto, requestID: nil)
-                step.node = asked.node
-                try await report(step)
-                if let operation = asked.operation { try await finish(operation) }
-                step.moved = true
-            } catch let error as CoveyError { step.error = error }
-            try await report(step)
-        }
-    }
-
-    private func finish(_ operation: Operation) async throws {
-        try await withDeadline(Self.limit, "the migration") { [operations = repositories.operations] in
-            for try await _ in operations.watch(operation.metadata) {
-                let status = try await operations.get(operation.metadata.id).status
-                if status.state == .succeeded { return }
-                if status.state.isFinal { throw status.error ?? CoveyError(.cancelled, "the migration was cancelled") }
-            }
-            throw CoveyError(.unavailable, "the watch of the migration ended")
-        }
     }
 }
 

@@ -28,7 +28,7 @@ package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol {
     package func drain(
         request: Covey_V1_DrainNodeRequest, response: RPCWriter<Covey_V1_DrainStep>, context call: ServerContext
     ) async throws {
-        try await Migrations(context: context).drain(try await context.repositories.nodes.get(named: request.name)) {
+        try await Drain(context: context, node: try await context.repositories.nodes.get(named: request.name)).run {
             try await response.write(Covey_V1_DrainStep($0))
         }
     }

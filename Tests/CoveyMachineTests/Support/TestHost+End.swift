@@ -51,8 +51,9 @@ extension TestHost {
         guard let instance = try instance() else { return [] }
         var found: [String] = []
         for folder in ["vms", "run/vm", "run/memory", "images/.uploads"] where fileExists("\(root)/\(folder)") {
-            // The output of tasks and boot templates outlive their VMs.
-            for name in try listFolder("\(root)/\(folder)") where ![".tasks", ".boot-templates"].contains(name) {
+            // The output of tasks, boot templates and the inventory outlive their VMs.
+            for name in try listFolder("\(root)/\(folder)")
+            where ![".tasks", ".boot-templates", ".inventory"].contains(name) {
                 // These directories stay, and must be empty.
                 let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]

@@ -83,6 +83,8 @@ final class StartPreparation {
         if machine.beginsAsCopy, let origin = machine.spec.origin {
             try await layers.share(origin.template, with: vm.id, over: image)
         }
+        try await disks.checkNotLost(of: machine, at: vm.layout.disk(vm.id), over: image)
+        try await vm.clearCondition(Condition.diskMissing, current: machine)
         let depth = try await merge.shortenDisk()
         // Restored memory knows the disk at its current size.
         let disk = try await disks.provision(

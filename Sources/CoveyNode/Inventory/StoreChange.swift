@@ -1,0 +1,145 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveyStore
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+
+/// Compares the node's data with the records after the store was restored or replaced. It precedes all other work.
+struct StoreChange {
+    let inventory: NodeInventory
+    let disks: any MachineDiskStore
+    let supervisor: any ProcessSupervisor
+
+    private var node: NodeContext { inventory.node }
+    private var repositories: Repositories { inventory.repositories }
+
+    /// After the restore of a cluster it returns only when every node has reported, or has been given up.
+    func apply() async throws {
+        let hasWaited = try await awaitCorrection()
+        let (current, ancestors) = try await repositories.store.lineage()
+        let last = try await inventory.state().incarnation
+        guard last != current else { return }
+        if !ancestors.isEmpty, try await !repositories.nodes.isCluster() {
+            try await repositories.restores.correct(try await inventory.items(), of: node.id)
+        }
+        let isSameLineage = hasWaited || last.map(ancestors.contains) == true
+        if last != nil || hasWaited {
+            for entry in try await inventory.entries(.vm) where entry.suffix.isEmpty { try await check(machine: entry) }
+            for entry in try await inventory.entries(.volume) where entry.suffix.isEmpty {
+                guard [.elsewhere, .outdated].contains(try await inventory.place(of: entry)) else { continue }
+                _ = try await node.pool.run { try moveAside(entry.path) }
+            }
+        }
+        if isSameLineage { for entry in try await inventory.entries(.replica) { try await check(replica: entry) } }
+        let unknown = try await unknownArtifacts(keepingSpares: isSameLineage)
+        try await inventory.change { state in
+            state.retained.formUnion(unknown)
+            state.incarnation = current
+        }
+    }
+
+    private func awaitCorrection() async throws -> Bool {
+        let restores = repositories.restores
+        guard try await restores.isPending() else { return false }
+        let items = try await inventory.items()
+        var logged: [Node] = []
+        while true {
+            try await restores.report(items, of: node.id)
+            let missing = try await restores.finish()
+            if missing.isEmpty { return true }
+            if missing.count != logged.count {
+                node.logger.notice("waiting after a restore", metadata: ["reason": "\(Restores.waiting(for: missing))"])
+            }
+            logged = missing
+            try await node.clock.sleep(.milliseconds(500))
+        }
+    }
+
+    /// Ends a VMM that would be a second instance or a second writer, and quarantines a superseded directory.
+    private func check(machine entry: NodeInventory.Entry) async throws {
+        guard let id = MachineID(entry.id) else { return }
+        let note = try await node.pool.run { [node] in node.notes.read(.vm, entry.id) }
+        switch try await inventory.place(of: entry) {
+        case .elsewhere, .outdated:
+            try await killVMMs(of: id, "its newest data is on another node", forgets: true)
+            try await disks.release(at: node.layout.disk(id))
+            _ = try await node.pool.run { try moveAside(entry.path) }
+        case .unknown:
+            for volume in note.mounts.compactMap(\.volumeID) {
+                let data = NodeInventory.Entry(kind: .volume, id: "\(volume)", path: inventory.volumes.place(volume))
+                guard try await inventory.place(of: data) != .unknown else { continue }
+                try await killVMMs(of: id, "it has no record, and uses a volume that has one", forgets: true)
+            }
+        case .here:
+            guard note.mountsSince > 0, let machine = try await readable(id),
+                note.mountsSince > machine.metadata.generation, note.mounts != machine.spec.volumes
+            else { return }
+            try await killVMMs(of: id, "its volumes have changed since the backup", forgets: false)
+        }
+    }
+
+    private func readable(_ id: MachineID) async throws -> VirtualMachine? {
+        do { return try await repositories.machines.get(id) } catch let error as CoveyError
+            where error.code == .corrupt || error.code == .notFound
+        { return nil }
+    }
+
+    /// - Parameter forgets: Whether to clean up as well, because no worker will.
+    private func killVMMs(of id: MachineID, _ reason: String, forgets: Bool) async throws {
+        let prefix = "vm-\(id)-"
+        for process in try await supervisor.processes() where process.name.hasPrefix(prefix) {
+            if process.end == nil {
+                node.logger.warning("killing a VM after a restore", metadata: ["vm": "\(id)", "reason": "\(reason)"])
+                try await supervisor.kill(process.name)
+                try await withDeadline(RunCleanup.killLimit, "killing \(process.name)") { [supervisor] in
+                    _ = try await supervisor.waitForExit(process.name)
+                }
+            }
+            guard forgets, let run = Int64(process.name.dropFirst(prefix.count)) else { continue }
+            try await supervisor.forget(process.name)
+            try await node.pool.run { [layout = node.layout] in try removeTree(layout.runFolder(id, run)) }
+        }
+    }
+
+    /// A replica may be all that is left of a VM, so it becomes a quarantined disk and volumes instead of being swept.
+    private func check(replica entry: NodeInventory.Entry) async throws {
+        guard let id = MachineID(entry.id) else { return }
+        if try await inventory.place(of: entry) != .unknown {
+            let conditions = try await readable(id)?.status.conditions
+            guard conditions?.contains(where: { $0.type == Condition.diskMissing }) == true else { return }
+        }
+        let (copy, notes) = (StoredCopy(path: entry.path), node.notes)
+        guard let header = try await node.pool.run({ try copy.settle() }) else { return }
+        let (names, owner) = try await node.pool.run { (try listFolder(copy.path), notes.read(.vm, entry.id)) }
+        if names.contains(CopyName.root) {
+            let directory = "\(node.layout.folder(id))\(NodeInventory.replicaSuffix)-\(node.clock.now().milliseconds)"
+            try await node.pool.run { try makeFolder(directory) }
+            try await disks.install(
+                "\(copy.path)/\(CopyName.root)", at: "\(directory)/root", imageDigest: header.imageDigest)
+        }
+        for name in names where name.hasPrefix(CopyName.volumes) {
+            let volume = repositories.inventories.nextID(Volume.self)
+            let mount = owner.mounts.first { $0.volumeID.map(CopyName.volume) == name }
+            try await inventory.volumes.install("\(copy.path)/\(name)", as: volume)
+            try await node.pool.run {
+                try notes.update(.volume, "\(volume)") { ($0.name, $0.tenant) = (mount?.volume, owner.tenant) }
+            }
+        }
+        try await node.pool.run { try copy.remove() }
+    }
+
+    /// - Parameter keepingSpares: False for a node that has joined or left a cluster. It drops its copies of other
+    ///   nodes' images and kernels, and those that can be fetched again.
+    private func unknownArtifacts(keepingSpares: Bool) async throws -> Set<String> {
+        var unknown: Set<String> = []
+        for entry in try await inventory.entries(.image) + inventory.entries(.kernel) {
+            guard try await inventory.place(of: entry) == .unknown else { continue }
+            let note = try await node.pool.run { [node] in node.notes.read(entry.kind, entry.id) }
+            let owner = note.image?.status.node ?? note.kernel?.status.node ?? node.id
+            let isSpare = owner != node.id || note.image?.spec.isRepeatable ?? note.kernel?.spec.isRepeatable ?? false
+            if keepingSpares || !isSpare { unknown.insert(entry.id) }
+        }
+        return unknown
+    }
+}

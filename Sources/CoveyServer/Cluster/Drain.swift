@@ -1,0 +1,204 @@
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+
+/// Moves all that a node holds to other nodes, one thing at a time, so that each decision sees the earlier ones.
+struct Drain: Sendable {
+    /// How long it waits for one thing.
+    private static let limit = Duration.seconds(6 * 3600)
+    /// How long it waits for a replica that nothing is being done about.
+    private static let patience = Duration.seconds(30)
+    private static let pause = Duration.milliseconds(100)
+
+    let context: ServiceContext
+    let node: Node
+    private var repositories: Repositories { context.repositories }
+    private var id: NodeID { node.metadata.id }
+
+    func run(report: (DrainStep) async throws -> Void) async throws {
+        try await repositories.restores.requireFinished()
+        try await repositories.nodes.update(id) { $0.spec.cordoned = true }
+        var seen: Set<String> = []
+        // Each kind is listed when its turn has come, since a VM takes its volumes along.
+        while case let left = try await repositories.inventories.contents(of: id).items
+            .filter({ !$0.isDeleting && !seen.contains("\($0.kind)/\($0.id)") }), let kind = left.first?.kind
+        {
+            for item in left where item.kind == kind {
+                seen.insert("\(kind)/\(item.id)")
+                var step = DrainStep(vm: item.name, tenant: item.tenant)
+                step.kind = kind == .vm ? nil : kind.rawValue
+                do {
+                    let target = try await move(item) { name in
+                        step.node = name
+                        try await report(step)
+                    }
+                    guard let target else { continue }
+                    (step.node, step.moved) = (try await repositories.nodes.name(of: target), true)
+                } catch let error as CoveyError {
+                    // Every node can build it.
+                    if item.isBuiltIn, step.node == nil { continue }
+                    step.error = error
+                }
+                try await report(step)
+            }
+        }
+    }
+
+    /// Returns where it has gone; nil if it has been deleted or moved meanwhile.
+    private func move(_ item: Inventories.Content, begun: (String) async throws -> Void) async throws -> NodeID? {
+        var preferred: NodeID?
+        switch item.kind {
+        case .vm, .replica:
+            guard let vm = MachineID(item.id),
+                let machine = try await ifFound({ try await repositories.machines.get(vm) }),
+                !machine.spec.deleting
+            else { return nil }
+            return item.kind == .vm ? try await migrate(machine, begun) : try await awaitReplica(of: machine, begun)
+        case .volume:
+            guard let key = VolumeID(item.id),
+                let volume = try await ifFound({ try await repositories.volumes.get(key) })
+            else { return nil }
+            if let user = volume.spec.attachments.first {
+                throw CoveyError(.conflict, "\(item.text) stays with vm \(user.name)", remedy: "move or detach that VM")
+            }
+        case .snapshot:
+            guard let key = SnapshotID(item.id),
+                let snapshot = try await ifFound({ try await repositories.snapshots.get(key) })
+            else { return nil }
+            // A VM can be put back only to a snapshot on its own node.
+            preferred = try await ifFound { try await repositories.machines.get(snapshot.spec.machine.machine) }?.status
+                .node
+            if preferred == id {
+                let name = snapshot.spec.machine.name
+                throw CoveyError(.conflict, "\(item.text) stays with vm \(name)", remedy: "move that VM")
+            }
+        case .image, .kernel:
+            if let holder = try await targets().map(\.metadata.id).first(where: item.otherHolders.contains) {
+                try await repositories.inventories.assign(item.kind, item.id, to: holder)
+                return holder
+            }
+        }
+        return try await transfer(item, preferring: preferred, begun)
+    }
+
+    private func migrate(_ machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws -> NodeID? {
+        guard machine.status.node == id else { return nil }
+        let asked = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
+        try await begun(asked.node)
+        guard let operation = asked.operation else { return nil }
+        try await withDeadline(Self.limit, "the migration") { [operations = repositories.operations] in
+            for try await _ in operations.watch(operation.metadata) {
+                let status = try await operations.get(operation.metadata.id).status
+                if status.state == .succeeded { return }
+                if status.state.isFinal { throw status.error ?? CoveyError(.cancelled, "the migration was cancelled") }
+            }
+            throw CoveyError(.unavailable, "the watch of the migration ended")
+        }
+        return asked.machine.spec.migration?.target
+    }
+
+    private func transfer(
+        _ item: Inventories.Content, preferring preferred: NodeID?, _ begun: (String) async throws -> Void
+    ) async throws -> NodeID {
+        try await context.requireMember(id, toMove: item.text)
+        try await repositories.nodes.require(.inventory)
+        let targets = try await targets()
+        guard let target = targets.first(where: { $0.metadata.id == preferred }) ?? targets.first else {
+            throw CoveyError(.exhausted, "no other node can take \(item.text)", remedy: "see covey node ls")
+        }
+        let transfers = repositories.transfers
+        let request = try await transfers.request(item.kind, item.id, from: id, to: target.metadata.id)
+        guard request.source == id else {
+            throw CoveyError(.conflict, "an earlier move of \(item.text) has not ended", remedy: "try again")
+        }
+        try await begun(try await repositories.nodes.name(of: request.target))
+        try await withDeadline(Self.limit, "the move of \(item.text)") {
+            while let current = try await transfers.get(item.id), current.token == request.token {
+                if let error = current.error {
+                    try await transfers.remove(current)
+                    throw error
+                }
+                if let silent = try await context.silent(among: [id, request.target]).first {
+                    if current.state == .arrived { return }
+                    let name = try await repositories.nodes.name(of: silent)
+                    try await transfers.fail(current, CoveyError(.unavailable, "node \(name) has fallen silent"))
+                }
+                try await Task.sleep(for: Self.pause)
+            }
+        }
+        guard try await !repositories.inventories.contents(of: id).items.contains(where: { $0.id == item.id }) else {
+            throw CoveyError(.conflict, "the move of \(item.text) was cancelled", remedy: "try again")
+        }
+        return request.target
+    }
+
+    /// The VM's own node makes a new replica once this one is cordoned.
+    private func awaitReplica(of machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws
+        -> NodeID?
+    {
+        let (name, owner) = (machine.metadata.name, try machine.boundNode())
+        guard machine.status.replica?.node == id else { return machine.status.replica?.node }
+        try await context.requireMember(owner, toMove: "the replica of vm \(name)")
+        try ClusterFeature.inventory.require(on: [try await repositories.nodes.get(owner)])
+        do {
+            let target = try await repositories.target(for: machine, among: nil, from: context.settings.node)
+            try await begun(try await repositories.nodes.name(of: target))
+        } catch let error as CoveyError where error.code == .exhausted {
+            throw CoveyError(
+                .exhausted, "the replica of vm \(name) cannot move: \(error.message)",
+                remedy: "add or uncordon a node, or end the VM's replication with covey vm set")
+        }
+        return try await withDeadline(Self.limit, "the new replica of vm \(name)") {
+            var lastProgress = context.elapsed()
+            while let vm = try await ifFound({ try await repositories.machines.get(machine.metadata.id) }) {
+                guard vm.status.replica?.node == id else { return vm.status.replica?.node }
+                try await context.requireMember(try vm.boundNode(), toMove: "the replica of vm \(name)")
+                let failure = vm.status.conditions.first {
+                    $0.type == Condition.replicated && ErrorCode(rawValue: $0.reason) != nil
+                }
+                if failure == nil, ![.pending, .unknown].contains(vm.status.phase) { lastProgress = context.elapsed() }
+                guard context.elapsed() - lastProgress < Self.patience else {
+                    throw CoveyError(
+                        .failure, "vm \(name) gets no new replica: \(failure?.message ?? "it is \(vm.status.phase)")",
+                        remedy: "see covey vm inspect \(name)")
+                }
+                try await Task.sleep(for: Self.pause)
+            }
+            return nil
+        }
+    }
+
+    /// The nodes that can take data: those without taints first, and then those with the most unreserved disk space.
+    private func targets() async throws -> [Node] {
+        func rank(_ node: Node) -> (Int, Int64) {
+            (node.spec.taints.isEmpty ? 1 : 0, (node.status.disk?.bytes ?? 0) - (node.status.reserved?.disk.bytes ?? 0))
+        }
+        return try await context.listNodes().filter { other in
+            other.metadata.id != id && other.isReady && !other.spec.cordoned && other.status.address != nil
+                && other.status.architecture == node.status.architecture
+                && !other.status.conditions.contains { $0.type == Condition.schedulable && $0.state == .no }
+        }.sorted { rank($0) > rank($1) }
+    }
+}
+
+extension ServiceContext {
+    /// Errors: why nothing can be moved off a node.
+    func requireMember(_ id: NodeID, toMove what: String) async throws {
+        guard peers != nil else {
+            throw CoveyError(.conflict, "this host is not in a cluster", remedy: "see covey cluster init --help")
+        }
+        let node = try await repositories.nodes.get(id)
+        let name = node.metadata.name
+        guard node.status.address != nil else {
+            throw CoveyError(
+                .unavailable, "\(what) cannot move: node \(name) has not joined the cluster",
+                remedy: "run covey cluster join there", retryable: false)
+        }
+        guard try await silent(among: [id]).isEmpty else {
+            throw CoveyError(
+                .unavailable, "\(what) cannot move: node \(name) is off or cannot be reached",
+                remedy: "start it and try again; if it is gone for good: covey node rm --force \(name)",
+                retryable: false)
+        }
+    }
+}
