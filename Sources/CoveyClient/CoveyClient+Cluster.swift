@@ -31,10 +31,11 @@ extension CoveyClient {
         _ = try await repeatable { try await cluster.leave(.init(), options: longOptions) }
     }
 
-    /// Removes another node. `force` confirms that its host is off.
-    package func removeNode(_ name: String, force: Bool) async throws {
+    /// Removes another node. `force` confirms that its host is off. Returns what was lost with it.
+    @discardableResult
+    package func removeNode(_ name: String, force: Bool) async throws -> [String] {
         let request = Covey_V1_RemoveNodeRequest.with { ($0.name, $0.force) = (name, force) }
-        _ = try await repeatable { try await cluster.removeNode(request, options: longOptions) }
+        return try await repeatable { try await cluster.removeNode(request, options: longOptions) }.lost
     }
 
     /// Suspends fencing and failover for a time; zero ends a hold.
@@ -61,7 +62,7 @@ extension CoveyClient {
         )
     }
 
-    /// Cordons a node and migrates its VMs.
+    /// Cordons a node and moves its VMs and other data.
     package func drainNode(_ name: String, progress: @escaping @Sendable (DrainStep) -> Void) async throws
         -> [DrainStep]
     {

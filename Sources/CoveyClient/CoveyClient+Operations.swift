@@ -114,6 +114,17 @@ extension CoveyClient {
         }
     }
 
+    /// Gives quarantined data a record. Nil keeps the name or the tenant that it had.
+    package func recoverLeak(_ id: String, as name: String?, in tenant: String?) async throws -> ResourceReference {
+        var message = Covey_V1_RecoverLeakRequest()
+        message.id = id
+        if let name { message.newName = name }
+        if let tenant { message.newTenant = tenant }
+        let request = message
+        return ResourceReference(
+            try await once { try await monitoring.recoverLeak(request, options: options) }.resource)
+    }
+
     /// Removes one thing from quarantine.
     package func purgeLeak(_ id: String, requestID: String = requestID()) async throws {
         var message = Covey_V1_PurgeLeakRequest()

@@ -99,6 +99,13 @@ package struct LocalGateway: NodeGateway {
         agent.cancelShutdown()
     }
 
+    package func recover(on node: NodeID, leak id: String, as name: String?, in tenant: Tenant?) async throws
+        -> ResourceReference
+    {
+        try await check(node)
+        return try await agent.recover(id, as: name, in: tenant)
+    }
+
     package func progress(
         on node: NodeID, of operation: OperationID,
         output: @escaping @Sendable ([OperationStage]) async throws -> Void

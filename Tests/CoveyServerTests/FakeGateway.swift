@@ -155,6 +155,13 @@ final class FakeGateway: NodeGateway {
 
     func cancelShutdown(on node: NodeID) {}
 
+    func recover(on node: NodeID, leak id: String, as name: String?, in tenant: Tenant?) async throws
+        -> ResourceReference
+    {
+        try await purge(on: node, leak: id)
+        return ResourceReference("vm", name ?? "old")
+    }
+
     func purge(on node: NodeID, leak id: String) async throws {
         let there = state.withLock { state in
             let count = state.leaks.count

@@ -107,6 +107,10 @@ extension Covey_V1_Leak {
         kind = model.kind
         name = model.name
         reason = model.reason
+        if let value = model.resource { resource = value }
+        if let value = model.tenant { tenant = value }
+        if let value = model.modifiedAt { modifiedAt = Google_Protobuf_Timestamp(value) }
+        if let value = model.size { sizeBytes = value.bytes }
     }
 }
 
@@ -114,6 +118,10 @@ extension Leak {
     /// The value of a message.
     package init(_ message: Covey_V1_Leak) {
         self.init(id: message.id, kind: message.kind, name: message.name, reason: message.reason)
+        if message.hasResource { resource = message.resource }
+        if message.hasTenant { tenant = message.tenant }
+        if message.hasModifiedAt { modifiedAt = try? Timestamp(message.modifiedAt) }
+        if message.hasSizeBytes { size = ByteCount(message.sizeBytes) }
     }
 }
 

@@ -74,6 +74,19 @@ package enum Covey_V1_Monitoring: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "RecoverLeak" metadata.
+        package enum RecoverLeak: Sendable {
+            /// Request type for "RecoverLeak".
+            package typealias Input = Covey_V1_RecoverLeakRequest
+            /// Response type for "RecoverLeak".
+            package typealias Output = Covey_V1_RecoverLeakResponse
+            /// Descriptor for "RecoverLeak".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Monitoring"),
+                method: "RecoverLeak",
+                type: .unary
+            )
+        }
         /// Namespace for "Usage" metadata.
         package enum Usage: Sendable {
             /// Request type for "Usage".
@@ -132,6 +145,7 @@ package enum Covey_V1_Monitoring: Sendable {
             NodeFacts.descriptor,
             Leaks.descriptor,
             PurgeLeak.descriptor,
+            RecoverLeak.descriptor,
             Usage.descriptor,
             ListNodes.descriptor,
             NodeHistory.descriptor,
@@ -233,6 +247,24 @@ extension Covey_V1_Monitoring {
             request: GRPCCore.StreamingServerRequest<Covey_V1_PurgeLeakRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PurgeLeakResponse>
+
+        /// Handle the "RecoverLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RecoverLeakRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_RecoverLeakResponse` messages.
+        func recoverLeak(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RecoverLeakRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RecoverLeakResponse>
 
         /// Handle the "Usage" method.
         ///
@@ -387,6 +419,24 @@ extension Covey_V1_Monitoring {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_PurgeLeakResponse>
 
+        /// Handle the "RecoverLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_RecoverLeakResponse` message.
+        func recoverLeak(
+            request: GRPCCore.ServerRequest<Covey_V1_RecoverLeakRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_RecoverLeakResponse>
+
         /// Handle the "Usage" method.
         ///
         /// > Source IDL Documentation:
@@ -538,6 +588,24 @@ extension Covey_V1_Monitoring {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_PurgeLeakResponse
 
+        /// Handle the "RecoverLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RecoverLeakRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_RecoverLeakResponse` to respond with.
+        func recoverLeak(
+            request: Covey_V1_RecoverLeakRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_RecoverLeakResponse
+
         /// Handle the "Usage" method.
         ///
         /// > Source IDL Documentation:
@@ -661,6 +729,17 @@ extension Covey_V1_Monitoring.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_Monitoring.Method.RecoverLeak.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RecoverLeakRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RecoverLeakResponse>(),
+            handler: { request, context in
+                try await self.recoverLeak(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_Monitoring.Method.Usage.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_UsageRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_UsageResponse>(),
@@ -748,6 +827,17 @@ extension Covey_V1_Monitoring.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PurgeLeakResponse> {
         let response = try await self.purgeLeak(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func recoverLeak(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RecoverLeakRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_RecoverLeakResponse> {
+        let response = try await self.recoverLeak(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -847,6 +937,19 @@ extension Covey_V1_Monitoring.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_PurgeLeakResponse> {
         return GRPCCore.ServerResponse<Covey_V1_PurgeLeakResponse>(
             message: try await self.purgeLeak(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func recoverLeak(
+        request: GRPCCore.ServerRequest<Covey_V1_RecoverLeakRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_RecoverLeakResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_RecoverLeakResponse>(
+            message: try await self.recoverLeak(
                 request: request.message,
                 context: context
             ),
@@ -1006,6 +1109,29 @@ extension Covey_V1_Monitoring {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_PurgeLeakResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PurgeLeakResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "RecoverLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RecoverLeakRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RecoverLeakResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func recoverLeak<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RecoverLeakRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RecoverLeakRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RecoverLeakResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_RecoverLeakResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Usage" method.
@@ -1246,6 +1372,40 @@ extension Covey_V1_Monitoring {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Monitoring.Method.PurgeLeak.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "RecoverLeak" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RecoverLeakRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_RecoverLeakResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func recoverLeak<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RecoverLeakRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RecoverLeakRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_RecoverLeakResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_RecoverLeakResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Monitoring.Method.RecoverLeak.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1510,6 +1670,35 @@ extension Covey_V1_Monitoring.ClientProtocol {
         )
     }
 
+    /// Call the "RecoverLeak" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RecoverLeakRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func recoverLeak<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RecoverLeakRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_RecoverLeakResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.recoverLeak(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RecoverLeakRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RecoverLeakResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Usage" method.
     ///
     /// > Source IDL Documentation:
@@ -1756,6 +1945,39 @@ extension Covey_V1_Monitoring.ClientProtocol {
             metadata: metadata
         )
         return try await self.purgeLeak(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RecoverLeak" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Turns quarantined data into a stopped VM, a volume, a snapshot, an image or a kernel.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func recoverLeak<Result>(
+        _ message: Covey_V1_RecoverLeakRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_RecoverLeakResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RecoverLeakRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.recoverLeak(
             request: request,
             options: options,
             onResponse: handleResponse

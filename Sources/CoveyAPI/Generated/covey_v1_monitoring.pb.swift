@@ -614,7 +614,7 @@ package nonisolated struct Covey_V1_Leak: Sendable {
 
   package var id: String = String()
 
-  /// One of `process`, `cgroup`, `file`, `folder` and `record`.
+  /// Such as `process`, `folder`, `volume`, `snapshot`, `image`, `kernel` or `record`.
   package var kind: String = String()
 
   /// The path, pid or key.
@@ -623,9 +623,54 @@ package nonisolated struct Covey_V1_Leak: Sendable {
   /// Why it is quarantined.
   package var reason: String = String()
 
+  /// What the data belonged to, such as `vm db`.
+  package var resource: String {
+    get {_resource ?? String()}
+    set {_resource = newValue}
+  }
+  /// Returns true if `resource` has been explicitly set.
+  package var hasResource: Bool {self._resource != nil}
+  /// Clears the value of `resource`. Subsequent reads from it will return its default value.
+  package mutating func clearResource() {self._resource = nil}
+
+  /// The tenant of that resource.
+  package var tenant: String {
+    get {_tenant ?? String()}
+    set {_tenant = newValue}
+  }
+  /// Returns true if `tenant` has been explicitly set.
+  package var hasTenant: Bool {self._tenant != nil}
+  /// Clears the value of `tenant`. Subsequent reads from it will return its default value.
+  package mutating func clearTenant() {self._tenant = nil}
+
+  /// When the data was last written.
+  package var modifiedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_modifiedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_modifiedAt = newValue}
+  }
+  /// Returns true if `modifiedAt` has been explicitly set.
+  package var hasModifiedAt: Bool {self._modifiedAt != nil}
+  /// Clears the value of `modifiedAt`. Subsequent reads from it will return its default value.
+  package mutating func clearModifiedAt() {self._modifiedAt = nil}
+
+  /// The disk space that it takes.
+  package var sizeBytes: Int64 {
+    get {_sizeBytes ?? 0}
+    set {_sizeBytes = newValue}
+  }
+  /// Returns true if `sizeBytes` has been explicitly set.
+  package var hasSizeBytes: Bool {self._sizeBytes != nil}
+  /// Clears the value of `sizeBytes`. Subsequent reads from it will return its default value.
+  package mutating func clearSizeBytes() {self._sizeBytes = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _resource: String? = nil
+  fileprivate var _tenant: String? = nil
+  fileprivate var _modifiedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _sizeBytes: Int64? = nil
 }
 
 package nonisolated struct Covey_V1_LeaksResponse: Sendable {
@@ -662,6 +707,64 @@ package nonisolated struct Covey_V1_PurgeLeakResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+package nonisolated struct Covey_V1_RecoverLeakRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The leak's ID. A repeated call does not find it.
+  package var id: String = String()
+
+  /// Default: the name that it had.
+  package var newName: String {
+    get {_newName ?? String()}
+    set {_newName = newValue}
+  }
+  /// Returns true if `newName` has been explicitly set.
+  package var hasNewName: Bool {self._newName != nil}
+  /// Clears the value of `newName`. Subsequent reads from it will return its default value.
+  package mutating func clearNewName() {self._newName = nil}
+
+  /// Default: the tenant that it had.
+  package var newTenant: String {
+    get {_newTenant ?? String()}
+    set {_newTenant = newValue}
+  }
+  /// Returns true if `newTenant` has been explicitly set.
+  package var hasNewTenant: Bool {self._newTenant != nil}
+  /// Clears the value of `newTenant`. Subsequent reads from it will return its default value.
+  package mutating func clearNewTenant() {self._newTenant = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _newName: String? = nil
+  fileprivate var _newTenant: String? = nil
+}
+
+package nonisolated struct Covey_V1_RecoverLeakResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// What was created.
+  package var resource: Covey_V1_ResourceReference {
+    get {_resource ?? Covey_V1_ResourceReference()}
+    set {_resource = newValue}
+  }
+  /// Returns true if `resource` has been explicitly set.
+  package var hasResource: Bool {self._resource != nil}
+  /// Clears the value of `resource`. Subsequent reads from it will return its default value.
+  package mutating func clearResource() {self._resource = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _resource: Covey_V1_ResourceReference? = nil
 }
 
 package nonisolated struct Covey_V1_UsageRequest: Sendable {
@@ -1471,7 +1574,7 @@ nonisolated extension Covey_V1_LeaksRequest: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Leak"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}kind\0\u{1}name\0\u{1}reason\0\u{1}resource\0\u{1}tenant\0\u{3}modified_at\0\u{3}size_bytes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1483,12 +1586,20 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
       case 2: try { try decoder.decodeSingularStringField(value: &self.kind) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self._resource) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self._tenant) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._modifiedAt) }()
+      case 8: try { try decoder.decodeSingularInt64Field(value: &self._sizeBytes) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.id.isEmpty {
       try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
     }
@@ -1501,6 +1612,18 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if !self.reason.isEmpty {
       try visitor.visitSingularStringField(value: self.reason, fieldNumber: 4)
     }
+    try { if let v = self._resource {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._tenant {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+    } }()
+    try { if let v = self._modifiedAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
+    try { if let v = self._sizeBytes {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 8)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1509,6 +1632,10 @@ nonisolated extension Covey_V1_Leak: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if lhs.kind != rhs.kind {return false}
     if lhs.name != rhs.name {return false}
     if lhs.reason != rhs.reason {return false}
+    if lhs._resource != rhs._resource {return false}
+    if lhs._tenant != rhs._tenant {return false}
+    if lhs._modifiedAt != rhs._modifiedAt {return false}
+    if lhs._sizeBytes != rhs._sizeBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1593,6 +1720,84 @@ nonisolated extension Covey_V1_PurgeLeakResponse: SwiftProtobuf.Message, SwiftPr
   }
 
   package static func ==(lhs: Covey_V1_PurgeLeakResponse, rhs: Covey_V1_PurgeLeakResponse) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_RecoverLeakRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RecoverLeakRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{3}new_name\0\u{3}new_tenant\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self._newName) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self._newTenant) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
+    }
+    try { if let v = self._newName {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._newTenant {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RecoverLeakRequest, rhs: Covey_V1_RecoverLeakRequest) -> Bool {
+    if lhs.id != rhs.id {return false}
+    if lhs._newName != rhs._newName {return false}
+    if lhs._newTenant != rhs._newTenant {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_RecoverLeakResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RecoverLeakResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}resource\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._resource) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._resource {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_RecoverLeakResponse, rhs: Covey_V1_RecoverLeakResponse) -> Bool {
+    if lhs._resource != rhs._resource {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

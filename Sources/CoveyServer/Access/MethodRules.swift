@@ -108,6 +108,7 @@ package enum MethodRules {
         "covey.v1.Monitoring/Usage": .cluster((.node, .read)),
         "covey.v1.Monitoring/Leaks": .cluster((.node, .read), (.vm, .read)),
         "covey.v1.Monitoring/PurgeLeak": .cluster((.node, .delete)),
+        "covey.v1.Monitoring/RecoverLeak": .clusterAdmin,
         "covey.v1.Nodes/Update": .cluster((.node, .change)),
         "covey.v1.Nodes/Drain": .cluster((.node, .change), (.vm, .change)),
         "covey.v1.Nodes/Explain": .tenant((.vm, .read)),

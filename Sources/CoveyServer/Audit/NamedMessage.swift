@@ -79,6 +79,7 @@ extension Covey_V1_ImportKernelRequest: NamedMessage { var name: String { header
 extension Covey_V1_ImportSnapshotRequest: NamedMessage { var name: String { header.name } }
 extension Covey_V1_OpenShellRequest: NamedMessage { var name: String { start.name } }
 extension Covey_V1_PurgeLeakRequest: NamedMessage { var name: String { id } }
+extension Covey_V1_RecoverLeakRequest: NamedMessage { var name: String { id } }
 extension Covey_V1_RegisterImageRequest: NamedMessage { var name: String { header.name } }
 extension Covey_V1_RoleGrantRequest: NamedMessage { var name: String { "\(role) \(subject)" } }
 extension Covey_V1_ScheduleSnapshotsRequest: NamedMessage { var name: String { machine } }

@@ -158,6 +158,11 @@ extension Covey_V1_PurgeLeakRequest: CallScope {
     package var scopeRequestID: String? { requestID }
 }
 
+extension Covey_V1_RecoverLeakRequest: CallScope {
+    package var scopeTenant: String? { nil }
+    package var scopeRequestID: String? { nil }
+}
+
 extension Covey_V1_SetLogLevelRequest: CallScope {
     package var scopeTenant: String? { nil }
     package var scopeRequestID: String? { requestID }

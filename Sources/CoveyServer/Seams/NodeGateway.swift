@@ -214,6 +214,10 @@ package protocol NodeGateway: Sendable {
     /// Removes one thing from quarantine; idempotent. Errors: ``ErrorCode/notFound``.
     func purge(on node: NodeID, leak id: String) async throws
 
+    /// Gives quarantined data a record. Nil keeps its name or tenant. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
+    func recover(on node: NodeID, leak id: String, as name: String?, in tenant: Tenant?) async throws
+        -> ResourceReference
+
     /// Begins a file that a caller streams. What is not imported goes away by itself.
     func openSpool(on node: NodeID, name: String) async throws -> SpoolToken
 

@@ -102,4 +102,18 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
         try await context.bounded("purging \(id)") { try await $0.purge(on: node, leak: id) }
         return Covey_V1_PurgeLeakResponse()
     }
+
+    package func recoverLeak(
+        request: Covey_V1_RecoverLeakRequest, context call: ServerContext
+    ) async throws -> Covey_V1_RecoverLeakResponse {
+        let (node, id) = (context.settings.node, request.id)
+        guard !id.isEmpty else { throw CoveyError(.invalid, "the request does not specify the data to recover") }
+        let tenant = request.hasNewTenant ? try Tenant(request.newTenant) : nil
+        let recovered = try await context.bounded("recovering \(id)") {
+            try await $0.recover(on: node, leak: id, as: request.hasNewName ? request.newName : nil, in: tenant)
+        }
+        var response = Covey_V1_RecoverLeakResponse()
+        response.resource = Covey_V1_ResourceReference(recovered)
+        return response
+    }
 }

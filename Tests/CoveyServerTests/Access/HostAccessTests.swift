@@ -92,7 +92,7 @@ struct HostAccessTests {
             Cluster/DeleteToken Tenants/Create Tenants/Get Tenants/List Tenants/Delete Tenants/SetQuota \
             Tenants/SetReach Auth/WhoAmI Auth/Login Auth/CanI Auth/ListPermissions Auth/CreateLoginURL Auth/GetCA \
             Auth/RotateCA Tokens/Create Tokens/List Tokens/Delete Roles/Create Roles/List Roles/Delete Roles/Grant \
-            Roles/Revoke Auth/Logout Auth/Exchange Audit/List Audit/Verify
+            Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify
             """, .unrelated
         ),
     ]

@@ -24,7 +24,7 @@ async function runDrain(name) {
   try {
     const options = { method: "POST", body: {}, signal: drain.call.signal, onOpen: refresh };
     await stream(path`nodes/${name}/drain`, options, (step) => {
-      drain.steps.set(`${step.tenant}/${step.vm}`, step);
+      drain.steps.set(stepKey(step), step);
       drains.notify();
     });
     drain.state = "finished";
@@ -38,14 +38,16 @@ async function runDrain(name) {
   refresh();
 }
 
+const stepKey = (step) => `${step.kind ?? "vm"}/${step.tenant}/${step.vm}`;
+
 function drainOutcome({ state, steps, error }) {
   const moved = [...steps.values()].filter((step) => step.moved).length;
   const stayed = [...steps.values()].filter((step) => step.error).length;
-  const summary = `${plural(moved, "VM")} moved.`;
+  const summary = `${plural(moved, "resource")} moved.`;
   if (state === "failed") return problem(error);
   if (state === "running") return notice("busy", "Draining…", `${summary} Keep this tab open until it has finished.`);
   if (state === "cancelled") return notice("warn", "The drain was stopped", `${summary} A move in progress finishes.`);
-  if (stayed > 0) return notice("warn", `${plural(stayed, "VM")} could not be moved`, summary);
+  if (stayed > 0) return notice("warn", `${plural(stayed, "resource")} could not be moved`, summary);
   return notice("good", "The node is drained", `${summary} The node stays cordoned until you uncordon it.`);
 }
 
@@ -54,14 +56,14 @@ export function drainCard(name) {
   const drain = drains.value.get(name);
   if (!drain) return undefined;
   const columns = [
-    { title: "VM", cell: (step) => h("strong", step.vm) },
+    { title: "Name", cell: (step) => h("strong", step.kind ? `${step.kind} ${step.vm}` : step.vm) },
     { title: "Tenant", class: "wide", cell: (step) => step.tenant },
     { title: "State", cell: (step) => badge(step.moved ? "moved" : step.error ? "stays" : "moving") },
     { title: "Detail", class: "text below", cell: (step) => step.error?.message ?? `to ${step.node}` },
   ];
   const items = [...drain.steps.values()].reverse().slice(0, 100);
   return card("Drain", drainOutcome(drain),
-    items.length > 0 && table({ columns, items, key: (step) => `${step.tenant}/${step.vm}` }));
+    items.length > 0 && table({ columns, items, key: stepKey }));
 }
 
 function cordonAction(label, cordoned, consequence) {

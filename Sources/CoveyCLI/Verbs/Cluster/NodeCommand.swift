@@ -71,8 +71,9 @@ struct NodeRemoveCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Remove another node from the cluster.",
         discussion: """
-            The node must have no VMs, volumes or snapshots. Those of a silent node count as gone once their deletion \
-            has been requested. If the node's daemon runs or comes back, it restarts as an empty standalone host.
+            The node must have no VM, volume, snapshot or replica, and not the last copy of an image or kernel: see \
+            `covey node drain`. What a silent node has counts as gone once its deletion has been requested. If the \
+            node's daemon runs or comes back, it restarts as a standalone host.
 
             Example: covey node rm berlin-3
             """, aliases: ["remove"])
@@ -82,7 +83,7 @@ struct NodeRemoveCommand: Verb {
     @Flag(
         help: """
             Confirm that the host is off: its HA VMs fail over at once, and its other VMs, volumes and snapshots are \
-            deleted. If the host is running, a VM may run twice.
+            deleted. What is lost is listed. If the host is running, a VM may run twice.
             """)
     var force = false
 
@@ -90,8 +91,13 @@ struct NodeRemoveCommand: Verb {
     var node: String
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.removeNode(node, force: force) }
-        try global.printed.mutated(["name": node], name: node)
+        struct Removed: Encodable {
+            let name: String
+            let lost: [String]
+        }
+        let lost = try await global.connect { try await $0.removeNode(node, force: force) }
+        for item in lost { Standard.error("covey: lost with node \(node): \(item)\n") }
+        try global.printed.mutated(Removed(name: node, lost: lost), name: node)
         return 0
     }
 }

@@ -5,10 +5,11 @@ internal import CoveyModel
 /// `covey node drain`.
 struct NodeDrainCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "drain", abstract: "Cordon a node, and migrate its VMs to other nodes.",
+        commandName: "drain", abstract: "Cordon a node, and move its VMs and data to other nodes.",
         discussion: """
-            VMs of all tenants move one at a time, by their placement rules. Those that cannot move keep running and \
-            are listed, and the exit code is 4. `covey node uncordon` lets the node take VMs again.
+            VMs of all tenants move one at a time, by their placement rules. Volumes, snapshots, and the last copies \
+            of images and kernels follow, and replicas are made again elsewhere. What cannot move stays as it is and \
+            is listed, and the exit code is 4. `covey node uncordon` lets the node take VMs again.
 
             Example: covey node drain berlin-3
             """)
@@ -22,20 +23,23 @@ struct NodeDrainCommand: Verb {
         let steps = try await global.connect { client in
             try await client.drainNode(node) { [quiet = global.quiet] step in
                 guard !quiet, !step.moved, step.error == nil, let target = step.node else { return }
-                Standard.error("covey: moving \(step.vm) to node \(target)\n")
+                Standard.error("covey: moving \(step.kind.map { "\($0) " } ?? "")\(step.vm) to node \(target)\n")
             }
         }
         let columns: [Column<DrainStep>] = [
-            Column("VM") { $0.vm },
+            Column("NAME") { $0.vm },
+            Column("KIND") { $0.kind ?? DataKind.vm.rawValue },
             Column("TENANT") { $0.tenant },
             Column("RESULT") { $0.error?.message ?? "moved to \($0.node ?? "")" },
         ]
         try global.printed.list(steps, columns) { $0.vm }
-        let left = steps.count { !$0.moved }
-        guard left == 0 else {
+        let left = steps.compactMap(\.error)
+        guard left.isEmpty else {
+            let remedies = Set(left.map(\.remedy))
             throw CoveyError(
-                .conflict, "\(left) of \(steps.count) VMs did not move off node \(node)",
-                remedy: "move them with covey vm migrate VM --to NODE, or stop or delete them")
+                .conflict, "\(left.count) of \(steps.count) resources did not move off node \(node)",
+                remedy: (remedies.count == 1 ? left.first?.remedy : nil)
+                    ?? "resolve what is listed, or delete it, and repeat the command; -o yaml has a remedy for each")
         }
         return 0
     }

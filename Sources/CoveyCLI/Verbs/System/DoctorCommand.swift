@@ -25,13 +25,28 @@ struct DoctorCommand: Verb {
     @Flag(help: "Repair the problems that are safe to repair.")
     var fix = false
 
-    @Flag(help: "List leaked resources, which belong to no record. They are kept until purged.")
+    @Flag(help: "List leaked resources, which belong to no record. They are kept until purged or recovered.")
     var leaks = false
 
     @Option(help: "Delete the leaked resource with this id.")
     var purge: String?
 
+    @Option(help: "Turn the leaked data with this id into a stopped VM, a volume, a snapshot, an image or a kernel.")
+    var recover: String?
+
+    @Option(
+        name: .customLong("as"),
+        help: ArgumentHelp("The name for --recover (default: the one it had).", valueName: "name"))
+    var newName: String?
+
+    @Option(help: ArgumentHelp("The tenant for --recover (default: the one it had).", valueName: "tenant"))
+    var into: String?
+
     func validate() throws {
+        if recover != nil && (!leaks || purge != nil) {
+            throw ValidationError("--recover requires --leaks, without --purge")
+        }
+        if recover == nil && (newName ?? into) != nil { throw ValidationError("--as and --into require --recover") }
         if purge != nil && !leaks { throw ValidationError("--purge requires --leaks") }
         if fix && leaks { throw ValidationError("--fix cannot be used with --leaks") }
     }
@@ -53,9 +68,19 @@ struct DoctorCommand: Verb {
             Standard.output(purge + "\n")
             return 0
         }
+        if let recover {
+            let recovered = try await client.recoverLeak(recover, as: newName, in: into)
+            try global.printed.mutated(recovered, name: recovered.name)
+            return 0
+        }
         let columns: [Column<Leak>] = [
-            Column("ID") { $0.id }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
-            Column("REASON") { $0.reason },
+            Column("ID") { $0.id }, Column("KIND") { $0.kind },
+            Column("WAS") { leak in
+                let tenant = leak.tenant.flatMap { $0 == "\(Tenant.standard)" ? nil : " (\($0))" }
+                return leak.resource.map { $0 + (tenant ?? "") } ?? "-"
+            },
+            Column("MODIFIED") { $0.modifiedAt?.inSeconds ?? "-" }, Column("SIZE") { $0.size?.rounded ?? "-" },
+            Column("NAME") { $0.name }, Column("REASON") { $0.reason },
         ]
         let leaks = try await client.leaks()
         if leaks.isEmpty && global.printed.format == .table {

@@ -22,7 +22,7 @@ struct VolumeListCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let columns: [Column<Volume>] = [
+            var columns: [Column<Volume>] = [
                 Column("NAME") { $0.metadata.name },
                 Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
                 Column("SIZE") { $0.spec.size.rounded },
@@ -32,6 +32,11 @@ struct VolumeListCommand: Verb {
                     return users.isEmpty ? "-" : users.joined(separator: ",")
                 },
             ]
+            let nodes = client.isClusterWide ? (try? await client.listNodes()) ?? [] : []
+            if nodes.count > 1 {
+                let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
+                columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 4)
+            }
             try global.printed.list(try await client.listVolumes(), columns) { $0.metadata.name }
             return 0
         }

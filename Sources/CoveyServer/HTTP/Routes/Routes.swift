@@ -130,6 +130,7 @@ enum Routes {
         .get("system/disk-usage", "Monitoring/Usage"),
         .get("system/leaks", "Monitoring/Leaks"),
         .delete("system/leaks/{id}", "Monitoring/PurgeLeak"),
+        .post("system/leaks/{id}/recover", "Monitoring/RecoverLeak"),
         .get("system/log", "System/RecentLog"),
         .get("system/log-level", "System/GetLogLevel"),
         .put("system/log-level", "System/SetLogLevel"),
