@@ -125,6 +125,25 @@ def overlay(_: None, rounds: int, programs: str) -> list[Figure]:
     return [against("overlay", ours, plain, "MB/s", "a hand-made VXLAN", goal="0.9", better="more")]
 
 
+def cluster_port(_: None, rounds: int, programs: str) -> list[Figure]:
+    """128 MiB over TCP from a VM on node b to one on node a, through a's cluster port. Reference: through the overlay."""
+    mebibytes = 128
+    with LocalCluster(programs) as cluster:
+        serve = f"mkdir /www; truncate -s {mebibytes}M /www/file; exec httpd -f -h /www"
+        options = ["--node", "b", "--ready", "tcp:80", "--wait", "ready", "--cluster-port", "0.0.0.0:8080:80"]
+        cluster.covey("a", "run", "-d", "--name", "far", *options, "busybox", "sh", "-c", serve)
+        cluster.covey("a", "vm", "create", "--name", "near", "--node", "a", "busybox")
+
+        def rate(address: str) -> float:
+            taken = cluster.timed("a", "exec", "near", "wget", "-q", "-O", "/dev/null", f"http://{address}/file")
+            return (mebibytes << 20) / 1e6 / taken
+
+        direct = cluster.inspect("far")["status"]["addresses"][0]
+        pairs = [(rate("192.0.2.1:8080"), rate(direct)) for _pair in range(3 * rounds)]
+    forwarded, plain = (list(rates) for rates in zip(*pairs, strict=True))
+    return [against("cluster-port", forwarded, plain, "MB/s", "the overlay", goal="0.9", better="more")]
+
+
 def time_failover(programs: str, timeout: int) -> float:
     with LocalCluster(programs, timeout) as cluster:
         cluster.covey("b", "node", "cordon", "b")

@@ -9,7 +9,7 @@ import tempfile
 import time
 
 from .access import access, flood
-from .cluster import failover, forwarding, overlay, placements, scheduler
+from .cluster import cluster_port, failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
 from .density import interfaces, stopped_vms
@@ -303,6 +303,7 @@ SUITES = {
     "migration": (migration, False, False),
     "replication": (replication, False, False),
     "overlay": (overlay, False, False),
+    "cluster-port": (cluster_port, False, False),
     "task-run": (task_run, True, False),
     "task-rate": (task_rate, False, True),
     "metrics": (metrics, False, True),
