@@ -80,6 +80,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var etcdAuthority: String?
     /// Seconds without a heartbeat after which the node counts as silent and kills its HA VMs.
     package var clusterTimeout: Int
+    /// The watchdog device that resets the host if the guard of its HA VMs is frozen; nil is none.
+    package var clusterWatchdog: String?
     /// How other computers are served.
     package var remote: RemoteAccess
 }

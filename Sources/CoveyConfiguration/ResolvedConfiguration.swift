@@ -64,6 +64,7 @@ package struct ResolvedConfiguration: Sendable {
             guestCA: try reader.path(.guestCA), store: try reader.store(), nodeName: try reader.nodeName(),
             etcdListen: try reader.memberAddress(), etcdJoin: try reader.members(),
             etcdAuthority: try reader.path(.etcdAuthority), clusterTimeout: try reader.number(.clusterTimeout, 3...600),
+            clusterWatchdog: try reader.path(.clusterWatchdog),
             remote: try reader.remoteAccess())
         return ResolvedConfiguration(
             configuration: configuration, settings: try SettingKey.allCases.map { try reader.setting($0) })
@@ -376,7 +377,8 @@ private struct SettingReader {
         case .networkMode: "auto"
         case .networkNames: "127.0.0.153:5354"
         case .networkTaps: "8"
-        case .catalogCA, .catalogSources, .etcdAuthority, .etcdJoin, .etcdListen, .guestCA, .guestProxy, .imageMirror,
+        case .catalogCA, .catalogSources, .clusterWatchdog, .etcdAuthority, .etcdJoin, .etcdListen, .guestCA,
+            .guestProxy, .imageMirror,
             .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,

@@ -10,6 +10,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case catalogCA = "catalog.ca"
     case catalogSources = "catalog.sources"
     case clusterTimeout = "cluster.timeout"
+    case clusterWatchdog = "cluster.watchdog"
     case consoleLimit = "console.limit"
     case diskStrategy = "disk.strategy"
     case etcdAuthority = "etcd.authority"
@@ -72,6 +73,8 @@ package enum SettingKey: String, CaseIterable, Sendable {
         case .catalogCA: "PEM file of additional CAs for HTTPS catalogs"
         case .catalogSources: "image and kernel catalogs, as space-separated NAME=URL#KEY"
         case .clusterTimeout: "seconds without a heartbeat after which this node counts as silent and kills its HA VMs"
+        case .clusterWatchdog:
+            "watchdog device, such as /dev/watchdog, that resets this host if the guard of its HA VMs freezes"
         case .consoleLimit: "amount of console output kept per VM"
         case .diskStrategy: "how root disks are created: auto, reflink, qcow2, device-mapper or copy"
         case .etcdAuthority:

@@ -296,14 +296,18 @@ package struct Daemon: Sendable {
     }
 
     private func makeHeartbeat(of node: NodeID, _ repositories: Repositories, _ client: GuardClient) -> Heartbeat {
-        Heartbeat(
+        let watchdog = settings.clusterWatchdog.map { (path: $0, seconds: settings.clusterTimeout) }
+        return Heartbeat(
             node, fencing: repositories.fencing, timeout: .seconds(settings.clusterTimeout),
+            resetDelay: .seconds(watchdog?.seconds ?? 0),
             clock: NodeClock(now: Self.now, uptime: bootTime, sleep: { try await Task.sleep(for: $0) }), logger: logger
         ) { [program = settings.paths.guardProgram] change in
-            do { try await client.fence(change) } catch let error as CoveyError where error.code == .unsupported {
+            do { try await client.fence(change, watchdog: watchdog) } catch let error as CoveyError
+                where error.code == .unsupported
+            {
                 // An older guard may have the same version number.
                 _ = try await client.replace(by: program)
-                try await client.fence(change)
+                try await client.fence(change, watchdog: watchdog)
             }
         }
     }

@@ -56,6 +56,8 @@ package struct DaemonSettings: Sendable {
     package var guestAuthorities: String?
     /// Seconds without a heartbeat after which the node counts as silent and kills its HA VMs.
     package var clusterTimeout = 11
+    /// The watchdog device that resets the host if the guard of its HA VMs is frozen; nil is none.
+    package var clusterWatchdog: String?
 
     /// Settings with defaults.
     package init(paths: DaemonPaths, root: String? = nil) {

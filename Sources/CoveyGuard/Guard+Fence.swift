@@ -7,7 +7,12 @@ extension Guard {
     /// The event loop's timers do not count time in host suspend, so the deadline is polled.
     private static let fenceInterval = Duration.milliseconds(200)
 
-    func changeFence(_ change: FenceChange) throws -> GuardResponse {
+    func changeFence(_ change: FenceChange, _ watchdog: FenceWatchdog?) throws -> GuardResponse {
+        // Saved before the device is opened, so that the next guard knows of a timer that runs.
+        if fence.watchdog != watchdog {
+            fence.watchdog = watchdog
+            saveOrNote()
+        }
         let before = fence
         let isAccepted = fence.apply(change) { live[$0] != nil }
         // A guard that must kill cannot wait for swap.
@@ -32,8 +37,9 @@ extension Guard {
     func enforceFence() {
         if let fenceTimer { loop.cancel(fenceTimer) }
         fenceTimer = nil
-        guard !fence.covered.isEmpty else { return }
         let now = bootTime()
+        tendWatchdog(isNeeded: fence.isGuarding(at: now) { live[$0] != nil })
+        guard !fence.covered.isEmpty || watchdog != nil else { return }
         for name in fence.covered where fence.forbids(name, at: now) {
             guard let process = live[name] else { continue }
             note("fencing process \(name): this node has lost contact with its cluster")
@@ -43,5 +49,19 @@ extension Guard {
             } catch { note("\(error)") }
         }
         fenceTimer = loop.after(Self.fenceInterval) { [unowned self] in enforceFence() }
+    }
+
+    /// Feeds the watchdog while it is needed, and stops it otherwise. A failure is kept in ``watchdogFailure``.
+    func tendWatchdog(isNeeded: Bool) {
+        do {
+            if let open = watchdog, !isNeeded || open.settings != fence.watchdog, try open.stop() { watchdog = nil }
+            if isNeeded, watchdog == nil { watchdog = try fence.watchdog.map(WatchdogDevice.init) }
+            try watchdog?.feed()
+            watchdogFailure = nil
+        } catch {
+            let failure = "cannot use the watchdog \(fence.watchdog?.path ?? ""): \(error)"
+            if failure != watchdogFailure { note(failure) }
+            watchdogFailure = failure
+        }
     }
 }

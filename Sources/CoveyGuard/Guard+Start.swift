@@ -12,6 +12,13 @@ extension Guard {
         guard !fence.forbids(spawn.name, at: bootTime()) else {
             throw CoveyError(.unavailable, "this node has lost contact with its cluster, so no HA VM may start")
         }
+        if fence.covered.contains(spawn.name), let watchdogFailure {
+            throw CoveyError(
+                .unsupported, "no HA VM may start: \(watchdogFailure)",
+                remedy:
+                    "check cluster.watchdog, and that nothing else uses the device, such as systemd's RuntimeWatchdogSec"
+            )
+        }
         guard spawn.descriptorNumbers.count == descriptors.raw.count else {
             throw CoveyError(
                 .invalid, "received \(descriptors.raw.count) descriptors, expected \(spawn.descriptorNumbers.count)")

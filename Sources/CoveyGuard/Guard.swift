@@ -36,6 +36,9 @@ package final class Guard {
     var replacements: UInt32 = 0
     var fence = FenceDeadline()
     var fenceTimer: EventLoop.Timer?
+    var watchdog: WatchdogDevice?
+    /// Why the watchdog could not be used last, so that it is logged once.
+    var watchdogFailure: String?
     /// The program that SIGHUP starts again, read before an upgrade can move it away.
     let ownPath: String
 
@@ -65,6 +68,8 @@ package final class Guard {
         if let earlier { try takeOver(earlier) }
         try adoptOthers()
         try save()
+        // An earlier guard may have left the timer running.
+        if fence.watchdog != nil { tendWatchdog(isNeeded: true) }
         enforceFence()
         loop.onWake = { [unowned self] in drainHasProgressed() }
         try loop.add(signals.raw, .readable) { [unowned self] _ in signalsArrived() }
@@ -169,7 +174,7 @@ package final class Guard {
         case .forget(let name): forget(name, reply)
         case .limitations: reply(.limitations(groups.limitations + refusedLimits.sorted()))
         case .replace(let path): replace(by: path, reply)
-        case .fence(let change): reply(answer { try changeFence(change) })
+        case .fence(let change, let watchdog): reply(answer { try changeFence(change, watchdog) })
         case .shutdown: reply(answer { try shutDown() })
         }
     }

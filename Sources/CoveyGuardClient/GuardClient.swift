@@ -87,7 +87,12 @@ package actor GuardClient: ProcessSupervisor {
     }
 
     /// Changes the fence deadline. Errors: ``ErrorCode/unsupported`` from a guard that has none.
-    package func fence(_ change: FenceChange) async throws { _ = try await call(.fence(change)) }
+    ///
+    /// - Parameter watchdog: The device that the guard feeds while it has HA VMs, and its timeout; nil is none.
+    package func fence(_ change: FenceChange, watchdog: (path: String, seconds: Int)? = nil) async throws {
+        let device = watchdog.map { FenceWatchdog(path: $0.path, seconds: Int32(clamping: $0.seconds)) }
+        _ = try await call(.fence(change, watchdog: device))
+    }
 
     // MARK: - ProcessSupervisor
 

@@ -10,12 +10,19 @@ package struct FenceDeadline: Hashable, Sendable {
     package private(set) var deadline = Duration.zero
     /// The names of the processes that it applies to.
     package private(set) var covered: Set<String> = []
+    /// What resets the host if the guard is frozen; nil is nothing.
+    package var watchdog: FenceWatchdog?
 
     /// A deadline that has passed, and covers nothing.
     package init() {}
 
     /// Whether a process must not run now.
     package func forbids(_ name: String, at now: Duration) -> Bool { now >= deadline && covered.contains(name) }
+
+    /// Whether a covered process runs or may start, so that a frozen guard would defeat the fence.
+    package func isGuarding(at now: Duration, isRunning: (String) -> Bool) -> Bool {
+        covered.contains { now < deadline || isRunning($0) }
+    }
 
     /// Returns false if a new epoch has to wait until the processes of the old one are gone.
     package mutating func apply(_ change: FenceChange, isRunning: (String) -> Bool) -> Bool {
@@ -39,6 +46,7 @@ package struct FenceDeadline: Hashable, Sendable {
         writer.put(1, epoch)
         writer.put(2, deadline.wholeMilliseconds)
         for name in covered.sorted() { writer.put(3, name) }
+        watchdog?.write(to: &writer)
     }
 
     /// Reads it from the guard's state.
@@ -46,6 +54,7 @@ package struct FenceDeadline: Hashable, Sendable {
         epoch = try fields.text(1) ?? ""
         deadline = .milliseconds(try fields.integer(2, Int64.self) ?? 0)
         covered = Set(try fields.texts(3))
+        watchdog = try FenceWatchdog(from: fields)
     }
 }
 

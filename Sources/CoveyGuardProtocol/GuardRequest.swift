@@ -24,8 +24,8 @@ package enum GuardRequest: Hashable, Sendable {
     case replace(path: String)
     /// End; refused while there is a process.
     case shutdown
-    /// Change the fence deadline, or what it applies to.
-    case fence(FenceChange)
+    /// Change the fence deadline, or what it applies to. Each such request also sets the watchdog, or removes it.
+    case fence(FenceChange, watchdog: FenceWatchdog? = nil)
 }
 
 extension GuardRequest {
@@ -35,6 +35,8 @@ extension GuardRequest {
         /// A spawn of what serves a folder: a guard that does not know that must not start it as an ordinary process.
         case serve
         case fence
+        /// A fence with a watchdog, which an older guard must refuse instead of ignoring the device.
+        case watchedFence
     }
 
     /// The packet.
@@ -50,7 +52,9 @@ extension GuardRequest {
             writer.put(1, name)
             writer.put(2, signal)
         case .replace(let path): writer.put(1, path)
-        case .fence(let change): change.write(to: &writer)
+        case .fence(let change, let watchdog):
+            change.write(to: &writer)
+            watchdog?.write(to: &writer)
         case .limitations, .shutdown: break
         }
         return writer.bytes
@@ -81,7 +85,8 @@ extension GuardRequest {
         case .limitations: self = .limitations
         case .replace: self = .replace(path: try name())
         case .shutdown: self = .shutdown
-        case .fence: self = .fence(try FenceChange(from: fields))
+        case .fence, .watchedFence:
+            self = .fence(try FenceChange(from: fields), watchdog: try FenceWatchdog(from: fields))
         }
     }
 
@@ -98,7 +103,7 @@ extension GuardRequest {
         case .limitations: .limitations
         case .replace: .replace
         case .shutdown: .shutdown
-        case .fence: .fence
+        case .fence(_, let watchdog): watchdog == nil ? .fence : .watchedFence
         }
     }
 }

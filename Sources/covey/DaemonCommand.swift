@@ -110,6 +110,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.nodeName = configuration.nodeName
         settings.etcd = configuration.etcd
         settings.clusterTimeout = configuration.clusterTimeout
+        settings.clusterWatchdog = configuration.clusterWatchdog
         settings.hasNetworks = configuration.network == .auto
         settings.namesEndpoint = configuration.names.map { ($0.address, $0.port) }
         settings.resolvers = configuration.resolvers

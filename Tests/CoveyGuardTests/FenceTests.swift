@@ -2,6 +2,7 @@ import CoveyGuardClient
 import CoveyModel
 import CoveySystem
 import CoveyVMM
+import Glibc
 import Testing
 
 @Suite struct FenceTests {
@@ -18,6 +19,39 @@ import Testing
             _ = try await client.waitForExit("ha")
             #expect(try await client.processes().first { $0.name == "kept" }?.end == nil)
             await #expect(throws: CoveyError.self) { try await client.spawn(try fixture.sleeper("later")) }
+        }
+    }
+
+    @Test("the watchdog is fed only while an HA VM may run, also by a new guard, and no such VM starts without it")
+    func watchdog() async throws {
+        try await GuardFixture.with { fixture in
+            let (client, device) = (fixture.client, (path: "\(fixture.folder)/watchdog", seconds: 11))
+            for change in [FenceChange.extend(epoch: "1", until: bootTime() + .seconds(3600)), .cover("ha")] {
+                try await client.fence(change, watchdog: device)
+            }
+            let refusal = await #expect(throws: CoveyError.self) { try await client.spawn(try fixture.sleeper("ha")) }
+            #expect(refusal?.message.contains("cannot use the watchdog \(device.path)") == true)
+            _ = try await client.spawn(try fixture.sleeper("kept"))
+
+            try check("mkfifo") { mkfifo(device.path, 0o600) }
+            let pipe = try openFile(device.path, [.readWrite, .nonBlocking])
+            let descriptor = pipe.raw
+            func written() -> String {
+                var bytes = [UInt8](repeating: 0, count: 65536)
+                let count = read(descriptor, &bytes, bytes.count)
+                return String(decoding: bytes.prefix(max(count, 0)), as: UTF8.self)
+            }
+            try await eventually("the watchdog is fed") { written().contains(".") }
+            _ = try await client.spawn(try fixture.sleeper("ha"))
+            try await fixture.killGuard()
+            #expect(!written().contains("V"))
+            _ = try await client.processes()
+            try await eventually("the new guard feeds it") { written().contains(".") }
+            try await client.fence(.shorten(until: .zero), watchdog: device)
+            try await eventually("it is stopped once the VM is killed") { written().hasSuffix("V") }
+            try await client.fence(.release("ha"), watchdog: device)
+            #expect(written() == "")
+            try pipe.close()
         }
     }
 

@@ -30,12 +30,17 @@ package struct FenceLease: Sendable {
     }
 
     private let timeout: Duration
+    private let resetDelay: Duration
     /// Whether the stored terms are known to be those for ``holdEnd``.
     private var isDeclared = false
     private var holdEnd: Timestamp?
 
     /// A lease that has declared nothing.
-    package init(timeout: Duration) { self.timeout = timeout }
+    ///
+    /// - Parameter resetDelay: How long a watchdog may take after the deadline. The terms include it.
+    package init(timeout: Duration, resetDelay: Duration = .zero) {
+        (self.timeout, self.resetDelay) = (timeout, resetDelay)
+    }
 
     /// The next heartbeat.
     package mutating func begin(during hold: Hold?, at now: Duration) -> Attempt {
@@ -43,8 +48,9 @@ package struct FenceLease: Sendable {
             return Attempt(sentAt: now, terms: nil, holdEnd: holdEnd, length: timeout)
         }
         isDeclared = false
-        let terms = FenceTerms(timeout: timeout, hold: hold?.remaining ?? .zero)
-        return Attempt(sentAt: now, terms: terms, holdEnd: hold?.end, length: max(terms.timeout, terms.hold))
+        let terms = FenceTerms(timeout: timeout + resetDelay, hold: hold.map { $0.remaining + resetDelay } ?? .zero)
+        return Attempt(
+            sentAt: now, terms: terms, holdEnd: hold?.end, length: max(terms.timeout, terms.hold) - resetDelay)
     }
 
     /// Notes that the latest heartbeat was committed.

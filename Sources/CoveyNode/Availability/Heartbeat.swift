@@ -35,9 +35,12 @@ package final class Heartbeat: Sendable {
     private let lease: Mutex<FenceLease>
     private let deadline = Mutex(Duration.zero)
 
-    /// - Parameter clock: Its uptime must be the guard's clock.
+    /// - Parameters:
+    ///   - resetDelay: The timeout of the host's watchdog; zero without one.
+    ///   - clock: Its uptime must be the guard's clock.
     package init(
-        _ node: NodeID, fencing: Fencing, timeout: Duration, clock: NodeClock, logger: Logger,
+        _ node: NodeID, fencing: Fencing, timeout: Duration, resetDelay: Duration = .zero, clock: NodeClock,
+        logger: Logger,
         scheduling: Scheduling = Scheduling(), fence: @escaping @Sendable (FenceChange) async throws -> Void
     ) {
         self.node = node
@@ -47,7 +50,7 @@ package final class Heartbeat: Sendable {
         self.logger = logger
         self.scheduling = scheduling
         self.fence = fence
-        lease = Mutex(FenceLease(timeout: timeout))
+        lease = Mutex(FenceLease(timeout: timeout, resetDelay: resetDelay))
     }
 
     /// Whether a VM that is started now would not be killed at once.
