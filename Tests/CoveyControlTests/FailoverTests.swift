@@ -174,6 +174,48 @@ private struct Fixture {
         #expect(refusal?.message.contains("ca-rotation, failover, live-migration, quotas, access, tasks") == true)
     }
 
+    @Test("a VM waits for its node if a failover would lose planned writes or too many, until an operator confirms")
+    func losses() async throws {
+        var fixture = try await Fixture()
+        let machines = fixture.repositories.machines
+        func add(_ name: String, age: Int64, afterRun: Int64? = nil, isHeld: Bool = false) async throws -> MachineID {
+            let id = try await fixture.run(name, on: 3) { placement in
+                guard name != "image" else { return }
+                (placement.replicateMilliseconds, placement.maxReplicaAgeMilliseconds) = (1000, 300_000)
+            }
+            if isHeld { _ = try await machines.updateSpec(id) { $0.hold = HostHold(boot: "b", grace: .zero) } }
+            try await machines.updateStatus(id) { status in
+                if isHeld { (status.phase, status.endedAt) = (.stopped, Timestamp(milliseconds: 820_000)) }
+                guard name != "image" else { return }
+                status.replica = ReplicaStatus(
+                    node: nodeID(name == "held" ? 1 : 2), takenAt: Timestamp(milliseconds: 1_000_000 - age * 1000),
+                    volumes: [], transferred: ByteCount(1), afterRun: afterRun)
+            }
+            return id
+        }
+        let moving = [try await add("recent", age: 299), try await add("final", age: 900, afterRun: 1, isHeld: true)]
+        let waiting = [
+            (try await add("old", age: 301), "more than 5m old"),
+            (try await add("held", age: 198, isHeld: true), "from before it was stopped"),
+            (try await add("image", age: 0, isHeld: true), "the only copy of its disk"),
+        ]
+        try await fixture.silence(3)
+        try await fixture.pass(seconds: 20)
+        for id in moving { #expect(try await fixture.node(of: id) == 2) }
+        for (id, reason) in waiting {
+            let machine = try await machines.get(id)
+            #expect(machine.status.node == nodeID(3) && machine.whyUnprotected?.contains(reason) == true)
+        }
+        #expect(try await fixture.repositories.fencing.fence(fixture.repositories.nodes.get(nodeID(3)), terms: nil))
+        try await fixture.pass(seconds: 1)
+        for (id, _) in waiting { #expect(try await fixture.node(of: id) != 3) }
+        let events = try await fixture.repositories.events.list(.standard).items.map(\.message)
+        // The three minutes for which the held VM was down are no loss.
+        for loss in ["no writes are lost", "up to 19s of writes are lost"] {
+            #expect(events.contains { $0.hasSuffix(loss) }, "\(events)")
+        }
+    }
+
     @Test("a replicated VM goes to its replica's node; without a replica, or against a required rule, it waits")
     func constraints() async throws {
         var fixture = try await Fixture()

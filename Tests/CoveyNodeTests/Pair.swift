@@ -19,7 +19,12 @@ private struct DirectPeers: MachinePeers {
         }
     }
 
-    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) -> NodeID { other.node }
+    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID {
+        guard try await !other.repositories.nodes.get(other.node).spec.cordoned else {
+            throw CoveyError(.exhausted, "the other node is cordoned")
+        }
+        return other.node
+    }
 
     func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
         try await receiver.prepare(for: machine, restoring: run)

@@ -89,16 +89,21 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         do {
             status.nodes = try await withDeadline(.seconds(5), "reading the nodes") { try await context.listNodes() }
         } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
+            let survivor = try identity().isVoter && status.store == nil
             throw CoveyError(
-                .unavailable, "the cluster has no quorum, or this node is cut off from it; VMs keep running",
-                remedy: "start the other voters; if they are permanently lost: covey cluster restore --survivor",
-                retryable: false)
+                .unavailable,
+                "the cluster has no quorum, or this node is cut off from it; its HA VMs are killed unless there is a hold, "
+                    + "and its other VMs keep running",
+                remedy: survivor
+                    ? "start the other voters; if they are permanently lost: covey cluster restore --survivor"
+                    : "check the voters, and this host's connection to them", retryable: false)
         }
         status.warnings = Self.warnings(status) + context.storeConditions().filter { $0.state == .no }.map(\.message)
         if let awaited = try await context.repositories.restores.awaited(), !awaited.isEmpty {
             let wait = Restores.waiting(for: awaited)
             status.warnings.append("\(wait.message); \(wait.remedy ?? "")")
         }
+        status.warnings += try await context.unprotectedMachines()
         if let end = try await context.repositories.fencing.holdEnd() {
             status.warnings.append("no VM fails over until \(end); covey cluster hold 0s ends that")
         }
@@ -195,11 +200,11 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
         }
         if isLost, isSilent { try await context.repositories.restores.excuse(id) }
         try await context.repositories.restores.requireFinished()
-        if isLost { try await FailoverOverrides(context: context).evacuate(node) }
+        let writes = isLost ? try await FailoverOverrides(context: context).evacuate(node) : []
         let removal = NodeRemoval(node, from: context.repositories, isLost: isLost)
         try await removal.check(isSilent: isSilent)
         try await host().removeMember(of: node)
-        return try await removal.perform()
+        return try await removal.perform() + writes
     }
 
     /// The records of a joining host are replaced by the cluster's.

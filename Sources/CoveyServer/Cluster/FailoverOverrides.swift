@@ -29,9 +29,17 @@ struct FailoverOverrides {
         }
     }
 
-    /// Has the HA VMs of a host that is off fail over without the usual wait.
-    func evacuate(_ node: Node) async throws {
-        let name = node.metadata.name
+    /// Has the HA VMs of a host that is off fail over without the usual wait. Returns the writes that they lose.
+    func evacuate(_ node: Node) async throws -> [String] {
+        let (name, now) = (node.metadata.name, context.repositories.now())
+        let before = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
+        let losses = before.filter { $0.spec.task == nil && !$0.hasFinalReplica }.map {
+            "writes of vm \($0.metadata.name), which starts from \($0.failoverSource(at: now))"
+        }
+        // The confirmation lifts these blocks, once the controller has seen it.
+        let wasConfirmed = try await fencing.marks()[node.metadata.id]?.isConfirmed == true
+        let lifted = before.filter { !wasConfirmed && $0.failoverObstacle(at: now)?.canBeOverridden == true }
+            .flatMap(\.status.conditions)
         guard try await fencing.fence(node, terms: nil) else {
             throw CoveyError(
                 .conflict, "node \(name) sends heartbeats, so its host is not off",
@@ -40,7 +48,9 @@ struct FailoverOverrides {
         var stuck: [String] = []
         _ = try await poll {
             let left = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
-            let blocks = left.map { $0.status.conditions.first { $0.type == Condition.failoverBlocked }?.message }
+            let blocks = left.map {
+                $0.status.conditions.first { $0.type == Condition.failoverBlocked && !lifted.contains($0) }?.message
+            }
             stuck = zip(left, blocks).map { "vm \($0.metadata.name)\($1.map { " (\($0))" } ?? "")" }
             return blocks.contains(nil) ? stuck : []
         }
@@ -49,6 +59,7 @@ struct FailoverOverrides {
                 .conflict, "cannot fail over \(stuck.prefix(5).joined(separator: ", "))",
                 remedy: "make room on another node, or delete with covey rm -f; then repeat the command")
         }
+        return losses
     }
 
     /// Repeats a check until nothing is pending or the time is up. Returns its last result.

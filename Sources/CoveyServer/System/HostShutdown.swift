@@ -55,20 +55,40 @@ struct HostShutdown: Sendable {
         // During a hold of the cluster no VM is to move, as when all hosts are shut down.
         let evacuates = context.peers == nil ? false : try await repositories.fencing.holdEnd() == nil
         if evacuates { try await refuseNewMachines() }
+        let (changes, wake) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            defer { group.cancelAll() }
+            // If the watch fails, the timer is left.
+            group.addTask { for try await _ in repositories.machines.watch() { wake.yield() } }
+            group.addTask {
+                while true {
+                    wake.yield()
+                    try await Task.sleep(for: .milliseconds(250))
+                }
+            }
+            try await follow(changes, boot: boot, evacuates: evacuates, limit, until: end, report)
+        }
+    }
+
+    /// Takes every VM's next step after each change, until all have been reported.
+    private func follow(
+        _ changes: AsyncStream<Void>, boot: String, evacuates: Bool, _ limit: Duration, until end: Duration,
+        _ report: Report
+    ) async throws {
         var (seen, waiting, moving) = (Set<MachineID>(), Set<MachineID>(), Set<MachineID>())
-        while true {
+        for await _ in changes {
             let (listed, left) = (try await machines(), end - context.elapsed())
             let new = listed.filter { $0.needsShutdown && seen.insert($0.metadata.id).inserted }
             waiting.formUnion(new.map(\.metadata.id))
-            let leaving = new.filter { evacuates && left > limit / 2 && $0.leavesAtShutdown }
+            let mayLeave = evacuates && left > limit / 2
             // A hold ends a migration. Half of the time remains for the stop and the final replica.
             let stuck = listed.filter {
                 moving.contains($0.metadata.id) && ($0.pendingMigration == nil || left <= limit / 2)
             }
-            try await hold(new.filter { !leaving.contains($0) }, boot: boot, within: limit)
+            try await hold(new.filter { !(mayLeave && $0.leavesAtShutdown) }, boot: boot, within: limit)
             try await hold(stuck, boot: boot, within: left)
             moving.subtract(stuck.map(\.metadata.id))
-            for machine in leaving {
+            for machine in new where mayLeave && machine.leavesAtShutdown {
                 moving.insert(machine.metadata.id)
                 try await migrate(machine)
             }
@@ -79,8 +99,9 @@ struct HostShutdown: Sendable {
                 outcome.node = try await repositories.nodes.name(of: machine.status.node)
                 try await report(outcome)
             }
+            let changed = Set((new + stuck).map(\.metadata.id))
             for machine in listed where waiting.contains(machine.metadata.id) {
-                let isCurrent = !new.contains(machine) && !stuck.contains(machine)
+                let isCurrent = !changed.contains(machine.metadata.id)
                 guard left <= .zero || isCurrent && !moving.contains(machine.metadata.id) && isSettled(machine) else {
                     continue
                 }
@@ -88,8 +109,8 @@ struct HostShutdown: Sendable {
                 try await report(outcome(of: machine))
             }
             if waiting.isEmpty { return }
-            try await Task.sleep(for: .milliseconds(new.isEmpty ? 50 + listed.count : 0))
         }
+        throw CancellationError()
     }
 
     /// Whether it has stopped, and its final replica has been sent or has failed.
