@@ -27,6 +27,15 @@ struct SoftwareScope: SuiteTrait, TestScoping {
         guard outcome.code == 0 else { throw CoveyError(.failure, "\(words): \(outcome)") }
     }
 
+    /// The images' root file system.
+    static func root() async throws -> String {
+        var root = ""
+        try await TestNetwork.with { network in
+            root = try await images(TestRegistry(in: network), in: network) + "/root"
+        }
+        return root
+    }
+
     /// The directory with the images' `root`, and the `storage` of a registry that has them. Tests only read it.
     private static func images(_ registry: TestRegistry, in network: TestNetwork) async throws -> String {
         let packages = "postgresql-15,nginx-light,redis-server,python3,crun"
