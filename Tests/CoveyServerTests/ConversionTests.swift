@@ -401,6 +401,8 @@ import Testing
         change.removedEnvironment = ["h"]
         change.stopTimeout = .milliseconds(1500)
         change.protected = false
+        change.life.availability.onPartition = .stop
+        (change.life.availability.replicate, change.life.availability.maxReplicaAge) = (.seconds(5), .zero)
         #expect(try there(change) == change)
         for field in [
             FieldChange(field: "a", from: nil, to: nil),

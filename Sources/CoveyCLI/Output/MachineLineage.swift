@@ -32,7 +32,8 @@ extension VirtualMachine {
         if let replica = status.replica {
             let now = Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
             let age = Duration.seconds(max(now.since(replica.takenAt), .zero).components.seconds)
-            lines.append("its replica is \(age.text) old")
+            let state = hasFinalReplica ? ", and has every write" : replica.outdated ? ", and outdated" : ""
+            lines.append("its replica is \(age.text) old\(state)")
         }
         if let layers = status.diskLayers {
             lines.append("its disk has \(layers) backing layer\(layers == 1 ? "" : "s") from forks and snapshots")
