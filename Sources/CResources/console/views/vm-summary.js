@@ -81,6 +81,7 @@ function details(vm, nodes) {
     Addresses: lines(status.addresses, code),
     Networks: lines(spec.networks, ({ network }) => resourceLink("network", network)),
     Ports: chips(spec.ports),
+    "Cluster ports": chips(spec.clusterPorts),
     Volumes: lines(spec.volumes, (mount) =>
       [resourceLink("volume", mount.volume), " at ", code(mount.path), mount.readOnly && " (read-only)"]),
     Labels: chips(metadata.labels),

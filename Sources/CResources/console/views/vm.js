@@ -53,7 +53,8 @@ function hasAgent(vm) {
 }
 
 function publishedPorts(vm) {
-  const rows = (vm.spec.ports ?? []).map((text) => {
+  const { ports = [], clusterPorts = [] } = vm.spec;
+  const rows = [...ports, ...clusterPorts].map((text) => {
     const [, host, guest, transport = "tcp"] = /^(.*):(\d+)(?:\/(\w+))?$/.exec(text);
     return { text, host: host.includes(":") ? host : `127.0.0.1:${host}`, guest, transport };
   });
@@ -67,6 +68,7 @@ function publishedPorts(vm) {
       { title: "On the node", cell: (row) => code(row.host) },
       { title: "In the VM", cell: (row) => code(row.guest) },
       { title: "Protocol", class: "text", cell: (row) => row.transport },
+      { title: "Nodes", class: "text", cell: (row) => clusterPorts.includes(row.text) ? "all" : "its own" },
     ],
   });
 }
