@@ -13,6 +13,7 @@ struct VMSetCommand: Verb {
 
             Example: covey vm set web --disk 20G --memory 1G --label tier=web --label old-
             Example: covey vm set web --egress 'example.com:443' --publish 8080:80 --unpublish 9090
+            Example: covey vm set db --ha --replicate 1m
             Example: covey vm set web --dry-run --volume data:/data -o json
             """)
 
@@ -48,6 +49,11 @@ struct VMSetCommand: Verb {
             let machine = changed.machine
             let name = machine.metadata.name
             if !dryRun { try await LiveWait(quiet: global.quiet).wait(client, machine, changed.changes) }
+            if !change.life.availability.isEmpty, machine.spec.isHighlyAvailable,
+                machine.spec.replicationInterval == nil, !global.quiet
+            {
+                Standard.error("covey: after a failover the VM starts from its image; --replicate 1m keeps its disk\n")
+            }
             if global.printed.format == .name {
                 Standard.output(name + "\n")
             } else {
