@@ -168,6 +168,24 @@ extension VirtualMachine {
         }
     }
 
+    @Test("an HA VM without a replica gets no volume, which a failover would leave behind")
+    func attach() async throws {
+        try await Rig.with { rig in
+            let volumes = rig.repositories.volumes
+            let made = try await volumes.create(
+                .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: rig.node, requestID: "data")
+            let (machine, _) = try await rig.create("web") { spec in
+                spec.placement = Placement()
+                spec.placement?.onPartition = .stop
+            }
+            let refusal = await #expect(throws: CoveyError.self) {
+                try await volumes.attach(
+                    made.volume.metadata.id, to: machine.metadata.id, as: VolumeMount(volume: "data", path: "/data"))
+            }
+            #expect(refusal?.message == "volume data would not be available after a failover")
+        }
+    }
+
     @Test("the guard covers a running VM while it is HA, and no longer")
     func fence() async throws {
         try await Rig.with { rig in

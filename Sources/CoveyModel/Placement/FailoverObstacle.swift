@@ -58,7 +58,7 @@ extension VirtualMachine {
 
     /// What keeps this HA VM from failing over, apart from the state of the other nodes. Nothing else decides that.
     package func failoverObstacle(at now: Timestamp) -> FailoverObstacle? {
-        guard spec.replicationInterval != nil else { return spec.hold == nil ? nil : .shutDown }
+        if spec.replicationInterval == nil, spec.volumes.isEmpty { return spec.hold == nil ? nil : .shutDown }
         guard let replica, Set(spec.volumeIDs).isSubset(of: replica.volumes) else { return .incomplete }
         if hasFinalReplica { return nil }
         if replica.outdated || spec.hold != nil || spec.wanted == .stopped { return .outdated }
@@ -82,7 +82,8 @@ extension VirtualMachine {
         let found =
             status.conditions.first { $0.type == Condition.failoverBlocked }
             ?? status.conditions.first { $0.type == type && $0.state == .no }
-        return found?.message
-            ?? (spec.replicationInterval == nil && spec.hold != nil ? FailoverObstacle.shutDown.message : nil)
+        // Without a replica, no obstacle depends on the time.
+        let obstacle = spec.replicationInterval == nil ? failoverObstacle(at: metadata.createdAt) : nil
+        return found?.message ?? obstacle?.message
     }
 }

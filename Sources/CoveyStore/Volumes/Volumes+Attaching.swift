@@ -24,6 +24,7 @@ extension Volumes {
             let name = loaded.record.name
             let isNew = try loaded.record.spec.attach(wanted, to: name, limit: Volumes.limit)
             guard isNew else { return (try await volumes.load(id).resource, loaded.resource) }
+            try loaded.record.spec.checkAvailability()
             guard !loaded.record.spec.deleting else {
                 throw CoveyError(
                     .conflict, "vm \(name) is being deleted", resource: ResourceReference("vm", name))

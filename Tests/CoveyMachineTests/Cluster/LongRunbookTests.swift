@@ -70,7 +70,8 @@ struct LongRunbookTests {
             try await a.succeed("volume", "create", "data", "--size", "256M", "--node", "a")
             try await a.succeed(
                 "run", "-d", "--name", "db", "--volume", "data:/var/lib/postgresql/data", "--disk", "1G",
-                "-p", "0.0.0.0:5432:5432", "-e", "PGDATA=/var/lib/postgresql/data/db", "-e", "POSTGRES_PASSWORD=x",
+                "--cluster-port", "0.0.0.0:5432:5432", "-e", "PGDATA=/var/lib/postgresql/data/db", "-e",
+                "POSTGRES_PASSWORD=x",
                 "-e", "POSTGRES_HOST_AUTH_METHOD=trust", "-e",
                 "PATH=/usr/lib/postgresql/15/bin:/usr/local/bin:/usr/bin",
                 "--stop-signal", "INT", "--stop-timeout", "60s", "pg", "postgres-entrypoint.sh", "postgres")
