@@ -8,22 +8,23 @@ extension ServiceContext {
         return others.isEmpty ? [] : others.subtracting(try await repositories.nodes.present())
     }
 
-    /// VMs as callers see them: what a silent node last stored about a VMM may no longer be true.
+    /// VMs as callers see them: what a silent node or a backup says about a VMM may no longer be true.
     func shown(_ machines: [VirtualMachine]) async throws -> [VirtualMachine] {
         var names: [NodeID: String] = [:]
         for node in try await silent(among: machines.compactMap(\.status.node)) {
             names[node] = try await repositories.nodes.name(of: node)
         }
+        let isRestored = peers == nil ? false : try await repositories.restores.isPending()
         return try await withCurrentReplicas(machines).map { machine in
-            guard let name = machine.status.node.flatMap({ names[$0] }), !machine.status.phase.holdsNothing else {
-                return machine
-            }
+            let name = machine.status.node.flatMap { names[$0] }
+            guard name != nil || isRestored, !machine.status.phase.holdsNothing else { return machine }
+            let cause = name.map { "node \($0) sends no heartbeats" } ?? "the store was restored"
             var shown = machine
             shown.status.phase = .unknown
             shown.status.conditions.set(
                 Condition(
-                    type: "Ready", state: .unknown, reason: Condition.nodeSilent,
-                    message: "node \(name) sends no heartbeats; the VM was last \(machine.status.phase.rawValue)",
+                    type: "Ready", state: .unknown, reason: name == nil ? "Restored" : Condition.nodeSilent,
+                    message: "\(cause); the VM was last \(machine.status.phase.rawValue)",
                     since: machine.status.startedAt ?? machine.metadata.createdAt))
             return shown
         }
@@ -64,6 +65,9 @@ extension ServiceContext {
     func obstacle(of operation: Operation) async throws -> String? {
         if let node = operation.spec.node, try await !silent(among: [node]).isEmpty {
             return "waiting for node \(try await repositories.nodes.name(of: node)), which sends no heartbeats"
+        }
+        if peers != nil, let nodes = try await repositories.restores.awaited(), !nodes.isEmpty {
+            return Restores.waiting(for: nodes).message
         }
         guard operation.spec.target.kind == "vm", let id = MachineID(operation.spec.targetID) else { return nil }
         let status = try await ifFound { try await repositories.machines.get(id).status }

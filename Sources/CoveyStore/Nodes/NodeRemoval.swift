@@ -26,7 +26,7 @@ package struct NodeRemoval: Sendable {
     ///   - isSilent: Whether it can no longer finish deletions, which then count as done.
     ///   - ignored: The kinds of data that may stay.
     package func check(isSilent: Bool, ignoring ignored: Set<DataKind> = []) async throws {
-        let (items, unreadable) = try await repositories.inventories.contents(of: id)
+        let (items, unreadable) = try await contents()
         let held =
             unreadable.map { "the unreadable record \($0.key)" }
             + items.filter { isLastCopy($0) && !ignored.contains($0.kind) && !(isSilent && isGivenUp($0)) }.map(\.text)
@@ -51,7 +51,7 @@ package struct NodeRemoval: Sendable {
         for run in try await repositories.runs.list(id).items {
             try await repositories.runs.finish(id, run.machine, generation: run.generation)
         }
-        let items = try await repositories.inventories.contents(of: id).items
+        let items = try await contents().items
         for item in items { try await release(item) }
         try await disownFailedArtifacts()
         try await repositories.inventories.publish(artifacts: [], of: id)
@@ -85,6 +85,17 @@ package struct NodeRemoval: Sendable {
         }
     }
 
+    /// A copy on a silent node may be lost too, so it counts only if this node's is.
+    private func contents() async throws -> (items: [Inventories.Content], unreadable: [SetAside]) {
+        var (items, unreadable) = try await repositories.inventories.contents(of: id)
+        let present = try await repositories.nodes.present()
+        for index in items.indices {
+            let ready = items[index].otherHolders.filter(present.contains)
+            if !isLost || !ready.isEmpty { items[index].otherHolders = ready }
+        }
+        return (items, unreadable)
+    }
+
     private func isLastCopy(_ item: Inventories.Content) -> Bool { item.otherHolders.isEmpty && !item.isBuiltIn }
 
     private func isGivenUp(_ item: Inventories.Content) -> Bool { item.isDeleting || isLost && !item.isProtected }
@@ -102,9 +113,8 @@ package struct NodeRemoval: Sendable {
             let isKnown = try await repositories.nodes.list().items.allSatisfy {
                 $0.metadata.id == id || $0.status.features.contains(ClusterFeature.inventory.rawValue)
             }
-            let present = try await repositories.nodes.present()
             try await repositories.inventories.assign(
-                item.kind, item.id, to: item.otherHolders.first(where: present.contains) ?? item.otherHolders.first,
+                item.kind, item.id, to: item.otherHolders.first,
                 loss: isKnown && isLastCopy(item) && !item.isRepeatable ? .dataMissing(item.kind, item.name) : nil)
         case .replica:
             guard let machine = MachineID(item.id) else { return }

@@ -42,7 +42,9 @@ struct AvailabilityTests {
         try await a.succeed("vm", "migrate", "db", "--to", "c", "--mode", "suspend")
         try await drainInBrowser(cluster)
         try await a.succeed("vm", "migrate", "db", "--to", "b", "--mode", "live")
+        try await a.succeed("volume", "create", "spare", "--size", "16M", "--node", "b")
         let drain = try await a.run("node", "drain", "b")
+        #expect(try await a.succeed("volume", "ls").text.contains(#/spare +ready +\S+ +ext4 +[ac]\s/#))
         #expect(
             drain.code == 4 && drain.text.contains("moved to") && drain.text.contains("asks for another"), "\(drain)")
         try await a.succeed("node", "uncordon", "b")
@@ -81,6 +83,15 @@ struct AvailabilityTests {
             try await owner.run("doctor", "--leaks").text.ranges(of: "failover or migration").count == 2
         }
         try await cluster.awaitVoters(b)
+        for (was, name) in [("volume data", "old-data"), ("vm db", "old-db")] {
+            let row = try #require(try await owner.succeed("doctor", "--leaks").lines.first { $0.contains(was) })
+            try await owner.succeed("doctor", "--leaks", "--recover", String(row.prefix { $0 != " " }), "--as", name)
+        }
+        try await b.succeed("volume", "attach", "old-data", "old-db:/data")
+        try await b.succeed("vm", "start", "old-db")
+        #expect(
+            try await b.succeed("exec", "old-db", "cat", "/f", "/data/f").lines == ["root", "more", "volume", "more"])
+        try await b.succeed("vm", "rm", "-f", "old-db")
     }
 
     private func lose(_ cluster: LocalCluster) async throws {

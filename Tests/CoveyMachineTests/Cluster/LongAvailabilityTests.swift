@@ -170,6 +170,13 @@ struct LongAvailabilityTests {
             try await a.succeed("vm", "create", "--name", "web", "busybox")
             for node in ["a", "b"] { try await a.succeed("node", "uncordon", node) }
             try await a.succeed("exec", "web", "sh", "-c", "echo kept > /dev/shm/f")
+            try await a.succeed("snapshot", "create", "web", "warm")
+            try await c.succeed("vm", "create", "--name", "source", "--node", "c", "busybox")
+            try await c.succeed("exec", "source", "sh", "-c", "echo gold > /f")
+            try await c.succeed("vm", "stop", "source")
+            try await c.succeed("image", "promote", "source", "gold")
+            try await c.succeed("vm", "rm", "source")
+            #expect(try await a.run("node", "rm", "c").error.contains("vm web, snapshot warm, image gold"))
             try await a.succeed("node", "drain", "c")
             try await a.succeed("node", "rm", "c")
             try await eventually("the host is on its own", within: .seconds(120)) {
@@ -179,8 +186,17 @@ struct LongAvailabilityTests {
             try #require(joined.code == 0, "\(joined)")
             try await cluster.awaitVoters(a)
 
+            #expect(try await c.succeed("doctor", "--leaks", "-q").lines == [])
+            #expect(try await a.succeed("run", "--rm", "gold", "cat", "/f").text == "gold\n")
+            try await a.succeed("snapshot", "restore", "warm", "--as", "copy")
+            #expect(try await a.succeed("exec", "copy", "cat", "/dev/shm/f").text == "kept\n")
+            try await a.succeed("vm", "stop", "copy")
+
             let backup = "\(cluster.directory)/backup"
             try await b.succeed("cluster", "backup", backup)
+            try await a.succeed("vm", "migrate", "web", "--to", "c")
+            try await a.succeed("image", "promote", "copy", "late")
+            let (web, holder) = (try await a.machine("web"), try await a.owner(of: "copy"))
             try await a.succeed("network", "create", "later")
             for host in cluster.hosts { try await host.stop() }
             // The nodes count as present until their leases end.
@@ -191,7 +207,14 @@ struct LongAvailabilityTests {
             for host in cluster.hosts { try await host.start() }
             try await cluster.awaitVoters(c)
             #expect(try await c.succeed("network", "ls", "-q").lines == ["default"])
+            try await eventually("the VM is adopted where it runs", within: .seconds(120)) {
+                let status = try await a.machine("web").status
+                return status.phase == .running && status.node == web.status.node && status.pid == web.status.pid
+            }
             #expect(try await c.succeed("exec", "web", "cat", "/dev/shm/f").text == "kept\n")
+            let late = try #require(try await holder.succeed("doctor", "--leaks", "-q").lines.first)
+            #expect(try await holder.succeed("doctor", "--leaks", "--recover", late).lines == ["late"])
+            #expect(try await a.run("run", "--rm", "late", "true").code == 0)
         }
     }
 

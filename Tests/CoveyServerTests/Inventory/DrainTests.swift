@@ -90,6 +90,21 @@ struct DrainTests {
         }
     }
 
+    @Test("a copy on a silent node does not allow the removal of a working one")
+    func silentHolder() async throws {
+        try await AgentCluster.with { cluster in
+            let (b, c) = (cluster.b, cluster.c)
+            let image = try await cluster.addImage("gold", on: c)
+            _ = try await cluster.addMachine("user", on: b, image: "gold")
+            try await b.awaitNote(.image, image)
+            let removal = try await cluster.removal(of: c)
+            try await removal.check(isSilent: false)
+            try await cluster.stop(b)
+            let refusal = await #expect(throws: CoveyError.self) { try await removal.check(isSilent: false) }
+            #expect(refusal?.message == "node c still has image gold")
+        }
+    }
+
     @Test(
         "a volume arrives whole after a crash at any step",
         arguments: ["transfer.sent", "transfer.installed", "transfer.released"])

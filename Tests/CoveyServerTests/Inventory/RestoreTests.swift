@@ -5,6 +5,7 @@ import CoveyTesting
 import Testing
 
 @testable import CoveyNode
+@testable import CoveyServer
 
 @Suite("After a restore, the newest data wins", .timeLimit(.minutes(10)))
 struct RestoreTests {
@@ -27,6 +28,7 @@ struct RestoreTests {
             try await until { try await cluster.repositories.restores.awaited()?.map(\.metadata.name) == ["c"] }
             await #expect(throws: CoveyError.self) { try await cluster.drain(b) }
             #expect(try await b.agent.leaks() == [] && cluster.vmms(of: id) == ["c"])
+            #expect(try await cluster.context.shown([before]).first?.status.phase == .unknown)
             try await cluster.start(c)
             for next in [second, nil] {
                 let after = try await cluster.wait(id) { $0.status.node == c.id && $0.status.phase == .running }
