@@ -106,8 +106,10 @@ struct StoreChange {
     private func check(replica entry: NodeInventory.Entry) async throws {
         guard let id = MachineID(entry.id) else { return }
         if try await inventory.place(of: entry) != .unknown {
-            let conditions = try await readable(id)?.status.conditions
-            guard conditions?.contains(where: { $0.type == Condition.diskMissing }) == true else { return }
+            guard let status = try await readable(id)?.status, let owner = status.node, status.replica?.node != node.id
+            else { return }
+            let isMissing = status.conditions.contains { $0.type == Condition.diskMissing }
+            guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }
         let (copy, notes) = (StoredCopy(path: entry.path), node.notes)
         guard let header = try await node.pool.run({ try copy.settle() }) else { return }

@@ -48,24 +48,34 @@ extension RestoreCorrection {
             let isSure = copy.item.machine?.isTentative != true || copy.node == node && copy.item.generation == recorded
             return (isSure ? 1 : 0, copy.item.generation, copy.node == node ? 1 : 0)
         }
-        return copies(.vm, machine.metadata.id)
-            .filter { $0.item.machine?.hasDisk == true && $0.item.generation >= newest }
-            .max { rank($0) < rank($1) }
+        let all = copies(.vm, machine.metadata.id).filter { $0.item.generation >= newest }
+        if let best = all.filter({ $0.item.machine?.hasDisk == true }).max(by: { rank($0) < rank($1) }) { return best }
+        // A VM that has never run moves without a disk.
+        guard machine.status.runGeneration == 0, newest > 0, copies(.replica, machine.metadata.id).isEmpty else {
+            return nil
+        }
+        return all.first
     }
 
     private func correct(_ id: MachineID, keepsPorts: Bool) async throws {
         try await change(id) { loaded, draft in
             let machine = loaded.resource
             if isArriving(machine) { return loaded.status }
+            var status = loaded.status
+            if let replica = status.replica, reported.contains(replica.node),
+                !copies(.replica, id).contains(where: { $0.node == replica.node })
+            {
+                status.replica = nil
+                status.conditions.clear(Condition.replicated)
+            }
             let isKnown = machine.status.node.map(reported.contains) ?? true
             guard let copy = current(of: machine), let found = copy.item.machine,
                 isKnown || copy.item.generation > machine.status.move?.number ?? 0
             else {
                 let hadData = machine.status.runGeneration > 0 || newest(of: machine) > machine.status.move?.number ?? 0
-                guard isKnown, hadData, machine.status.node != nil else { return loaded.status }
+                guard isKnown, hadData, machine.status.node != nil else { return status }
                 return try await markMissing(loaded, &draft)
             }
-            var status = loaded.status
             let hasMoved = copy.node != status.node || copy.item.generation != status.move?.number ?? 0
             if hasMoved {
                 (status.move, status.replica, status.standby) = (found.move, nil, nil)
@@ -80,12 +90,6 @@ extension RestoreCorrection {
             let isSuspended = found.suspended != nil && !found.hasHandle
             if hasMoved || found.run > status.runGeneration || isSuspended && !status.phase.holdsNothing {
                 try await replaceRuns(of: loaded, by: copy, &status, &draft)
-            }
-            if let replica = status.replica, reported.contains(replica.node),
-                !copies(.replica, id).contains(where: { $0.node == replica.node })
-            {
-                status.replica = nil
-                status.conditions.clear(Condition.replicated)
             }
             status.conditions.clear(Condition.diskMissing)
             if copy.node != status.node {

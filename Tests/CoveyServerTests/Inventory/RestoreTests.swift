@@ -224,6 +224,40 @@ struct RestoreTests {
         }
     }
 
+    @Test("a replica that the backup does not know is quarantined if the VM's node is lost")
+    func strayReplica() async throws {
+        try await AgentCluster.with { cluster in
+            let id = try await cluster.addMachine("db", on: cluster.a, isReplicated: true)
+            let first = try cluster.host(try await cluster.repositories.machines.get(id).status.replica?.node)
+            let second = first === cluster.b ? cluster.c : cluster.b
+            let backup = try await cluster.backup()
+            #expect(try await cluster.drain(first) == ["replica db: moved"])
+            try await second.awaitNote(.vm, id)
+            try await cluster.restore(backup, starting: [first, second])
+            try await cluster.repositories.restores.excuse(cluster.a.id)
+            try await until { try await second.agent.leaks().map(\.resource) == ["vm db"] }
+        }
+    }
+
+    @Test("a VM that has moved before its first run follows its volume")
+    func neverRan() async throws {
+        try await AgentCluster.with { cluster in
+            let volume = try await cluster.addVolume("data", on: cluster.a)
+            let model = try await cluster.repositories.machines.get(
+                try await cluster.addMachine("model", on: cluster.a))
+            var spec = MachineClone(of: model).spec
+            (spec.source, spec.volumes) = (nil, [VolumeMount(volume: "data", volumeID: volume, path: "/data")])
+            let made = try await cluster.repositories.machines.create(
+                .standard, name: "new", spec: spec, node: cluster.a.id, requestID: "new")
+            try await cluster.finish(made.operation)
+            let (id, backup) = (made.machine.metadata.id, try await cluster.backup())
+            try await cluster.migrate(id, to: cluster.b, .cold)
+            try await cluster.restore(backup)
+            try await cluster.start(id)
+            #expect(cluster.vmms(of: id) == ["b"])
+        }
+    }
+
     @Test("runs, saved memory and sizes that have changed since the backup are taken over")
     func changed() async throws {
         try await AgentCluster.with { cluster in
