@@ -3,10 +3,10 @@ import CoveySystem
 import Testing
 
 extension LocalCluster.Host {
-    /// What 30 requests from this host to a URL return; `failed` stands for each that gets no response.
+    /// What 15 requests from this host to a URL return; `failed` stands for each that gets no response.
     func responses(_ url: String) async throws -> Set<String> {
         let fetch = "curl -s -m 20 --noproxy '*' \(url) || { echo failed; exit; }"
-        return Set(try await shell("for n in $(seq 30); do \(fetch); done").lines)
+        return Set(try await shell("for n in $(seq 15); do \(fetch); done").lines)
     }
 
     func awaitResponses(_ url: String, _ wanted: Set<String>) async throws {

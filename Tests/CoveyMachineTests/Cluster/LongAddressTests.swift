@@ -80,7 +80,7 @@ struct LongAddressTests {
         let page = try readText("\(Programs.checkout)/docs/HOWTO-cluster-ports.md")
         let recipe = try #require(page.split(separator: "```").first { $0.contains("vrrp_instance") })
         try await LocalCluster.with { cluster in
-            let (a, c, address) = (cluster.a, cluster.c, "192.0.2.100")
+            let (a, c, address) = (cluster.a, cluster.c, "192.0.2.50")
             try await cluster.form()
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             for host in [cluster.b, c] { try await a.succeed("node", "cordon", host.name) }
@@ -103,13 +103,11 @@ struct LongAddressTests {
                 try #require(try await host.shell(start).code == 0)
                 try await eventually("node a has the address", within: .seconds(120)) { try await hasAddress(a) }
             }
-            _ = try await cluster.script(["in", "switch", "ip", "address", "add", "192.0.2.200/24", "dev", "switch"])
-            let client = LocalCluster.Host(cluster: cluster, name: "switch", address: "192.0.2.200")
+            let client = LocalCluster.Host(cluster: cluster, name: "switch", address: "192.0.2.100")
             try await client.awaitResponses("\(address):8080", ["web"])
 
             let before = try await c.machine("web")
-            try #require(try await a.shell("ip link set eth0 down").code == 0)
-            try await a.powerOff()
+            try #require(try await cluster.script(["off", "a"]).code == 0)
             #expect(try await c.awaitRun(after: before).status.node != before.status.node)
             try await client.awaitResponses("\(address):8080", ["web"])
         }

@@ -28,9 +28,9 @@ struct TenantSteps {
         // The switch is also the office network, with a web server.
         let office = """
             cp "$2" "$1/covey"; chmod 755 "$1/covey"
-            "$3" in "$1" switch sh -ec 'ip address add 192.0.2.9/24 dev switch; ip address add 10.77.0.1/32 dev switch'
+            "$3" in "$1" switch sh -ec 'ip address add 10.77.0.1/32 dev switch'
             "$3" in "$1" switch busybox httpd -p 80 -h "$1/image/www"; echo office > "$1/image/www/index.html"
-            for node in a b c; do "$3" in "$1" $node ip route add default via 192.0.2.9; done
+            for node in a b c; do "$3" in "$1" $node ip route add default via 192.0.2.100; done
             """
         try await runScript(
             office, cluster.directory, cluster.programs.covey, "\(Programs.checkout)/scripts/local-cluster")
@@ -61,7 +61,7 @@ struct TenantSteps {
             cluster.programs.covey, a.root
         ).lines.joined()
         let probe = """
-            for target in red.vm 192.0.2.9 10.77.0.1 \(blue) blue.vm blue.blue.vm web-1.default.vm; do
+            for target in red.vm 192.0.2.100 10.77.0.1 \(blue) blue.vm blue.blue.vm web-1.default.vm; do
                 wget -qO- http://$target/ 2>&1 | sed 's/.*bad address.*/unknown/; s/.*No route.*/refused/'
             done
             """
@@ -92,6 +92,6 @@ struct TenantSteps {
         #expect(try await remote(tokens[1], [a], "rm", "-f", "blue").code == 0)
         for host in cluster.hosts { _ = try await host.shell("ip route delete default") }
         let log = try await c.succeed("audit", "ls", "--tenant", "blue").lines.joined(separator: "\n")
-        #expect(log.contains("token:blue/ci") && log.contains("192.0.2.9:"), "\(log)")
+        #expect(log.contains("token:blue/ci") && log.contains("192.0.2.100:"), "\(log)")
     }
 }
