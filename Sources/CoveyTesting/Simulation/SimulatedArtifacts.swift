@@ -15,7 +15,7 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
 
     private var stored: StoredImage {
         StoredImage(
-            digest: "sha256:0", path: "/simulated/image", size: .mebibytes(1), allocated: .mebibytes(1),
+            digest: "sha256:0", path: tools, size: .mebibytes(1), allocated: .mebibytes(1),
             configuration: ImageConfiguration(command: ["sleep"]))
     }
 
