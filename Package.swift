@@ -229,6 +229,14 @@ let beside: [Target] = [
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
+    module("CoveyHistories", ["CoveyTesting", "CoveyModel", "CoveySystem"]),
+    tests(
+        "CoveyHistoryTests",
+        [
+            "CoveyHistories", "CoveyArtifacts", "CoveyCLI", "CoveyControl", "CoveyDaemon", "CoveyGuardProtocol",
+            "CoveyModel", "CoveyNode", "CoveyPKI", "CoveyRegistry", "CoveyRootDisks", "CoveyServer", "CoveyStorage",
+            "CoveyStore", "CoveySystem", "CoveyTesting", "CoveyVMM", "CCovey", logging, subprocess,
+        ]),
     tests("CoveyModelTests", ["CoveyModel", "CoveyTesting"]),
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
@@ -314,7 +322,7 @@ let beside: [Target] = [
     // Real machines, root and the three programs: what a user does, end to end.
     tests(
         "CoveyMachineTests",
-        ["CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
+        ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
         exclude: ["Internet", "Images", "Manual/follow.py"]),
 ]
 

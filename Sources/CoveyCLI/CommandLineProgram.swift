@@ -22,6 +22,11 @@ package enum CommandLineProgram {
         await $extra.withValue(extra) { await $offline.withValue(offline) { await run(arguments) } }
     }
 
+    /// Runs a verb inside another program. `write` gets what it prints, with the descriptor that it is for.
+    package static func run(arguments: [String], write: @escaping @Sendable (Int32, String) -> Void) async -> Int32 {
+        await Standard.$redirection.withValue(Standard.Redirection(write: write)) { await run(arguments) }
+    }
+
     /// Reports an argument of this process that is not UTF-8, whose bytes Swift would replace silently.
     ///
     /// - Returns: The exit code of a usage error; nil if all arguments are valid.

@@ -5,14 +5,8 @@ import Testing
 
 @Suite("Failover under partitions and outages, and with PostgreSQL", .tags(.machine), .serialized)
 struct LongAvailabilityTests {
-    /// Drops, or stops dropping, all traffic of some hosts to and from etcd.
     private func cutEtcd(of hosts: [LocalCluster.Host], _ isCut: Bool) async throws {
-        let rules = "type filter hook input priority 0; tcp dport 7445-7446 drop; tcp sport 7445-7446 drop;"
-        for host in hosts {
-            let script =
-                isCut ? "echo 'table ip cut { chain cut { \(rules) }; }' | nft -f -" : "nft delete table ip cut"
-            try #require(try await host.shell(script).code == 0)
-        }
+        for host in hosts { try await host.cutEtcd(isCut) }
     }
 
     @Test(

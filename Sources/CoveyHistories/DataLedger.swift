@@ -1,0 +1,140 @@
+internal import CoveyModel
+
+/// What the cluster owes its users: the resources that must exist, and what they must hold. Names are unique.
+struct DataLedger {
+    private struct Resource {
+        var contents: DiskContents
+        /// Set once its record was seen ready.
+        var id: String?
+        /// Whether it is a VM or a volume, whose data is found by its marker.
+        var isDisk = false
+        /// A command has named or listed it for deletion.
+        var isReleased = false
+        /// A restore may have removed its record. Its data must stay.
+        var mayLackRecord = false
+        /// When the last replica that was reported for a VM was taken.
+        var replicaTime: Timestamp?
+    }
+
+    private var resources: [String: Resource] = [:]
+    private var backedUp: Set<String> = []
+    /// The hosts that may have been fenced since they were last seen healthy.
+    var crashed: Set<String> = []
+
+    func isOwed(_ name: String) -> Bool { resources[name].map { $0.id != nil && !$0.isReleased } ?? false }
+
+    /// Notes what a command is about to do.
+    mutating func expect(_ effect: Step.Effect, in records: Records) {
+        switch effect {
+        case .nothing: break
+        case .creates(let name, let source):
+            resources[name] = Resource(contents: DiskContents(source.map(allowed) ?? [""]))
+        case .deletes(let name): resources[name]?.isReleased = true
+        case .reverts(let name, let snapshot):
+            let markers = allowed(snapshot)
+            for disk in records.machine(name).map(records.disks)?.values ?? [:].values {
+                resources[disk]?.contents.admit(disk == name ? markers : nil)
+            }
+        }
+    }
+
+    /// `node rm --force` has listed it, so it may be lost or start from older data.
+    mutating func abandon(_ name: String) {
+        resources[name]?.isReleased = true
+        resources[name]?.contents.admit(nil)
+    }
+
+    mutating func note(write marker: String, to disk: String, isAcknowledged: Bool, at now: Timestamp) {
+        resources[disk]?.contents.admit([marker])
+        if isAcknowledged { resources[disk]?.contents.settle(on: marker, at: now) }
+    }
+
+    mutating func noteBackup(of records: Records) {
+        let unused = records.machines.filter { $0.status.runGeneration == 0 }.map(\.metadata.name)
+        backedUp = Set(resources.filter { $0.value.id != nil && !$0.value.isReleased }.keys).subtracting(unused)
+    }
+
+    mutating func noteRestore() {
+        for (name, resource) in resources where !backedUp.contains(name) {
+            if resource.isReleased { abandon(name) }
+            resources[name]?.mayLackRecord = true
+        }
+    }
+
+    /// A leak may be an older copy, so anything is accepted in it. What it was is now in the operator's hands.
+    mutating func noteRecovery(of leak: String, as name: String) {
+        resources[name] = Resource(contents: DiskContents(nil))
+        for (old, resource) in resources where resource.mayLackRecord && resource.id.map(leak.hasSuffix) == true {
+            resources[old]?.isReleased = true
+        }
+    }
+
+    /// Lets an HA VM's disks be those of its replica, or new ones if it has none.
+    mutating func admitFailover(of machine: VirtualMachine, in records: Records) {
+        guard machine.spec.isHighlyAvailable else { return }
+        let takenAt = resources[machine.metadata.name]?.replicaTime
+        for disk in records.disks(of: machine).values {
+            if machine.spec.replicationInterval == nil { resources[disk]?.contents.admit(nil) }
+            resources[disk]?.contents.admitReplica(takenAt: takenAt)
+        }
+    }
+
+    /// Takes in new records.
+    mutating func observe(_ records: Records, after old: Records) {
+        for machine in records.machines {
+            let name = machine.metadata.name
+            if let before = old.machine(name), before.status.node != machine.status.node,
+                old.host(before.status.node).map(crashed.contains) == true
+            {
+                admitFailover(of: machine, in: records)
+            }
+            if let replica = machine.status.replica { resources[name]?.replicaTime = replica.takenAt }
+        }
+        for item in Self.items(in: records) where item.isReady {
+            resources[item.name]?.id = item.id
+            resources[item.name]?.isDisk = item.isDisk
+        }
+    }
+
+    /// Checks what a guest has read.
+    mutating func check(_ marker: String, on disk: String, of vm: String, at now: Timestamp) throws(Violation) {
+        if let allowed = allowed(disk), !allowed.contains(marker) {
+            let found = marker.isEmpty ? "a blank disk" : marker
+            throw Violation(.keepsWrites, "vm \(vm) has \(found) as \(disk), instead of \(allowed.sorted())")
+        }
+        resources[disk]?.contents.settle(on: marker, at: now)
+    }
+
+    /// Checks that everything still has its record and a copy.
+    func checkCopies(_ records: Records, _ files: HostFiles) throws(Violation) {
+        let (listed, markers) = (Set(Self.items(in: records).map(\.name)), files.markers())
+        for (name, resource) in resources where !resource.isReleased {
+            guard let id = resource.id else { continue }
+            guard listed.contains(name) || resource.mayLackRecord else {
+                throw Violation(.keepsLastCopy, "the record of \(name) is gone")
+            }
+            guard resource.isDisk else {
+                if files.has(id) { continue }
+                throw Violation(.keepsLastCopy, "no host has the files of \(name)")
+            }
+            if let allowed = resource.contents.allowed, allowed.allSatisfy({ !$0.isEmpty && markers[$0] == nil }) {
+                throw Violation(.keepsLastCopy, "no host has \(allowed.sorted()) of \(name)")
+            }
+        }
+    }
+
+    private func allowed(_ name: String) -> Set<String>? { resources[name]?.contents.allowed }
+
+    private static func items(in records: Records) -> [(name: String, id: String, isReady: Bool, isDisk: Bool)] {
+        func item<T>(_ metadata: Metadata<T>, _ isReady: Bool, isDisk: Bool = false) -> (String, String, Bool, Bool) {
+            (metadata.name, "\(metadata.id)", isReady, isDisk)
+        }
+        var items = records.machines.map {
+            item($0.metadata, $0.status.runGeneration > 0 && $0.status.phase == .running, isDisk: true)
+        }
+        items += records.volumes.map { item($0.metadata, $0.status.state == .ready, isDisk: true) }
+        items += records.images.map { item($0.metadata, $0.status.state == .ready) }
+        items += records.kernels.map { item($0.metadata, $0.status.state == .ready) }
+        return items + records.snapshots.map { item($0.metadata, $0.status.state == .ready) }
+    }
+}

@@ -1,0 +1,145 @@
+package import CoveyModel
+
+/// The hosts that a history runs on, simulated or real. They start as one cluster without resources.
+package protocol Fleet: Sendable {
+    /// The hosts' names, which are also their node names.
+    var hosts: [String] { get }
+    /// Holds each host's daemon root under the host's name.
+    var directory: String { get }
+    /// What resources are made from.
+    var materials: Materials { get }
+    /// The hosts' time.
+    var now: Timestamp { get }
+
+    /// Runs a command against a host's daemon, and gives up if it waits for long.
+    func covey(_ words: [String], on host: String) async throws -> Reply
+    /// Nil if the host cannot read them.
+    func records(from host: String, withOperations: Bool) async throws -> Records?
+    /// Lets time pass.
+    func pass(_ duration: Duration) async throws
+    /// Whether a check that has been failing since `start` has had enough time.
+    func isOverdue(since start: (time: Timestamp, real: ContinuousClock.Instant)) -> Bool
+
+    /// Changes a host; it is not already in that state.
+    func apply(_ event: HostEvent, to host: String) async throws
+    /// Cuts a host's power during the next command; a greater `delay` is later. ``HostEvent/powerOff`` follows.
+    func doom(_ host: String, delay: Int) async throws
+    /// Joins a standalone host to the cluster of a member.
+    func join(_ host: String, through member: String) async throws
+    /// Restores a backup while all daemons are stopped.
+    func restore(_ file: String, on host: String) async throws
+
+    /// The markers that a guest sees on its disks, by serial; nil if it does not answer.
+    func markers(of machine: VirtualMachine, on host: String) async throws -> [String: String]?
+    /// Has a guest write and sync a marker. Returns whether that was acknowledged.
+    func write(_ marker: String, to serial: String, of machine: VirtualMachine, on host: String) async throws -> Bool
+    /// The VMs that have a VMM on a host.
+    func vmms(on host: String) throws -> Set<MachineID>
+    /// What went wrong between the checks.
+    func violation() throws -> Violation?
+}
+
+/// What resources are made from.
+package struct Materials: Sendable {
+    let image: String
+    let kernel: String
+    let diskMebibytes: Int
+    let canFillDisks: Bool
+
+    /// - Parameter diskMebibytes: The size of new root disks and volumes.
+    package init(image: String, kernel: String, diskMebibytes: Int, canFillDisks: Bool) {
+        (self.image, self.kernel, self.diskMebibytes, self.canFillDisks) = (image, kernel, diskMebibytes, canFillDisks)
+    }
+}
+
+/// What happens to a host.
+package enum HostEvent: String, Sendable {
+    case killDaemon = "kill -9 the daemon"
+    case stopDaemon = "systemctl stop covey"
+    case powerOff = "power off"
+    case start = "boot, or start the daemon"
+    case cut = "cut off from etcd"
+    case reconnect = "reconnect to etcd"
+    case fillDisk = "fill the disk"
+    case freeDisk = "free the disk"
+}
+
+/// How a command ended.
+package struct Reply: Sendable {
+    /// Nil if it was given up.
+    let code: Int32?
+    let output: String
+    let error: String
+
+    /// Puts the parts together.
+    package init(code: Int32?, output: String, error: String) {
+        (self.code, self.output, self.error) = (code, output, error)
+    }
+
+    func mentions(_ name: String) -> Bool {
+        (output + " " + error).split { !$0.isLetter && !$0.isNumber }.contains(name[...])
+    }
+}
+
+/// What the cluster says about itself.
+package struct Records: Sendable {
+    /// The members.
+    package var nodes: [Node] = []
+    /// The VMs.
+    package var machines: [VirtualMachine] = []
+    /// The volumes.
+    package var volumes: [Volume] = []
+    /// The images.
+    package var images: [Image] = []
+    /// The kernels.
+    package var kernels: [Kernel] = []
+    /// The snapshots.
+    package var snapshots: [Snapshot] = []
+
+    /// The operations. Only the end of a history looks at them.
+    package var operations: [Operation] = []
+
+    /// An empty cluster.
+    package init() {}
+
+    var members: [String] { nodes.map(\.metadata.name).sorted() }
+
+    func node(_ id: NodeID?) -> Node? { nodes.first { $0.metadata.id == id } }
+
+    func host(_ id: NodeID?) -> String? { node(id)?.metadata.name }
+
+    func machine(_ name: String) -> VirtualMachine? { machines.first { $0.metadata.name == name } }
+
+    /// The names of a VM's root disk and volumes, by serial.
+    func disks(of machine: VirtualMachine) -> [String: String] {
+        var disks = ["covey-root": machine.metadata.name]
+        for volume in volumes where machine.spec.volumes.contains(where: { $0.volumeID == volume.metadata.id }) {
+            disks["covey-vol-\(volume.metadata.id.tail(10))"] = volume.metadata.name
+        }
+        return disks
+    }
+}
+
+/// A broken invariant.
+package struct Violation: Error, Sendable {
+    /// The invariants, in their parts.
+    package enum Rule: String, Sendable {
+        case runsOnce = "a VM runs at most once"
+        case keepsWrites = "only a crash loses writes, and only those after the reported replica"
+        case keepsLastCopy = "a last copy is deleted only by a command that names or lists it"
+        case replicatedIsTrue = "Replicated means that a failover would work"
+        case readyIsTrue = "ready means that the bytes exist"
+        case runningIsTrue = "running means that a VMM exists"
+        case drainIsComplete = "a drain that succeeds leaves nothing"
+        case recovers = "after the faults every daemon is up, every operation ends and every VM starts"
+        case leaksNothing = "nothing leaks"
+    }
+
+    /// What was broken.
+    package let rule: Rule
+    /// What was seen.
+    package let message: String
+
+    /// Puts the parts together.
+    package init(_ rule: Rule, _ message: String) { (self.rule, self.message) = (rule, message) }
+}

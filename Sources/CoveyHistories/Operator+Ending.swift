@@ -1,0 +1,78 @@
+internal import CoveyModel
+
+extension Operator {
+    /// Ends all faults, reads every VM's data, deletes everything, and checks that nothing is left.
+    mutating func finish() async throws {
+        for host in fleet.hosts {
+            for event in [HostEvent.freeDisk, .reconnect, .start] { try await apply(event, to: host) }
+        }
+        try await awaitRecovery()
+        try await check()
+        for node in records.nodes where node.spec.cordoned { try await succeed("node", "uncordon", node.metadata.name) }
+        for machine in records.machines where machine.status.phase != .running && mustStart(machine) {
+            try await succeed("vm", machine.status.phase == .paused ? "resume" : "start", machine.metadata.name)
+        }
+        try await check()
+        let doomed = [
+            (["vm", "rm", "-f"], records.machines.map(\.metadata.name)),
+            (["snapshot", "rm"], records.snapshots.map(\.metadata.name)),
+            (["volume", "rm"], records.volumes.map(\.metadata.name)),
+        ]
+        for (words, names) in doomed where !names.isEmpty {
+            // Some go with others, so the records decide whether it has worked.
+            _ = try await perform(Step(host: records.members[0], action: .covey(words + names, .nothing)))
+        }
+        try await eventually { try await $0.checkEmpty() }
+    }
+
+    private mutating func awaitRecovery() async throws {
+        let start = (fleet.now, ContinuousClock.now)
+        while try await fleet.records(from: records.members[0], withOperations: false)?.nodes.allSatisfy(\.isReady)
+            != true
+        {
+            if let violation = try fleet.violation() { throw violation }
+            if fleet.isOverdue(since: start) { throw Violation(.recovers, "not every node is ready") }
+            try await fleet.pass(.seconds(2))
+        }
+        try await eventually { me in
+            let open = try await me.fleet.records(from: me.records.members[0], withOperations: true)?.operations ?? []
+            guard let first = open.first(where: { !$0.status.state.isFinal }) else { return }
+            throw Violation(.recovers, "operation \(first.spec.kind) on \(first.spec.target) does not end")
+        }
+    }
+
+    /// Whether all that a VM is made of is still owed.
+    private func mustStart(_ machine: VirtualMachine) -> Bool {
+        let image = records.images.first { $0.metadata.id == machine.spec.imageID }?.metadata.name
+        let kernel = records.kernels.first { $0.metadata.id == machine.spec.kernelID }?.metadata.name
+        let parts = [image, kernel, machine.metadata.name] + machine.spec.volumes.map(\.volume)
+        return parts.allSatisfy { $0.map(ledger.isOwed) == true }
+    }
+
+    private mutating func succeed(_ words: String...) async throws {
+        try await eventually { me in
+            let reply = try await me.fleet.covey(words, on: me.records.members[0])
+            guard reply.code != 0 else { return }
+            throw Violation(.recovers, "covey \(words.joined(separator: " ")) fails: \(reply.error)")
+        }
+    }
+
+    /// Whatever a host still has must be listed as a leak, and go when that is purged.
+    private func checkEmpty() async throws {
+        let left = records.machines.map(\.metadata.name) + records.volumes.map(\.metadata.name)
+        if let name = (left + records.snapshots.map(\.metadata.name)).first {
+            throw Violation(.recovers, "\(name) cannot be deleted")
+        }
+        for host in records.members {
+            let listing = try await fleet.covey(["doctor", "--leaks", "-q"], on: host)
+            for leak in listing.output.split(separator: "\n") {
+                _ = try await fleet.covey(["doctor", "--leaks", "--purge", String(leak)], on: host)
+            }
+            if let vmm = try fleet.vmms(on: host).first { throw Violation(.leaksNothing, "\(host) still runs \(vmm)") }
+        }
+        let files = HostFiles(of: records.members, in: fleet.directory, parts: ["vms", "volumes"])
+        if let path = files.paths.first(where: { !$0.split(separator: "/").contains(".boot-templates") }) {
+            throw Violation(.leaksNothing, "\(path) is left, and is no leak that can be purged")
+        }
+    }
+}

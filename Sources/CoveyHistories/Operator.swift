@@ -1,0 +1,191 @@
+internal import CoveyModel
+internal import CoveySystem
+
+/// Carries out steps on a fleet, and checks the invariants after each.
+struct Operator {
+    let fleet: any Fleet
+    private(set) var hosts: [String: HostState]
+    private(set) var records = Records()
+    private(set) var ledger = DataLedger()
+    /// The members at the time of the backup; nil without one.
+    private var backupMembers: [String]?
+    /// Whether something has happened that quarantines data.
+    private(set) var mayHaveLeaks = false
+
+    init(_ fleet: any Fleet) {
+        self.fleet = fleet
+        hosts = Dictionary(uniqueKeysWithValues: fleet.hosts.map { ($0, HostState()) })
+    }
+
+    /// A backup is restored only to the nodes that it has, and with all of them up.
+    var canRestore: Bool { backupMembers == records.members && hosts.values.allSatisfy(\.isHealthy) }
+
+    private var backup: String { "\(fleet.directory)/backup" }
+
+    private var hasQuorum: Bool {
+        records.nodes.isEmpty || records.members.count { hosts[$0]?.reachesStore == true } * 2 > records.nodes.count
+    }
+
+    private var servingMember: String? {
+        (records.nodes.isEmpty ? fleet.hosts : records.members).first { hosts[$0]?.isServing == true }
+    }
+
+    /// Carries out a step, unless it makes no sense in this state. Returns nil if it did not run a command.
+    mutating func perform(_ step: Step) async throws -> Reply? {
+        let host = step.host
+        switch step.action {
+        case .covey(_, let effect):
+            ledger.expect(effect, in: records)
+            return try await run(step)
+        case .write(let marker, let disk, let vm): try await write(marker, to: disk, of: vm)
+        case .wait(let seconds): try await fleet.pass(.seconds(seconds))
+        case .event(let event): try await apply(event, to: host)
+        case .drain(let node): return try await drain(node, step)
+        case .remove(let node, let force): return force ? try await removeLost(node, step) : try await run(step)
+        case .interrupt(let vm, _, _, let victim, let delay):
+            guard hosts[victim]?.isServing == true, let machine = records.machine(vm) else { return nil }
+            // It may move and fail over within this one step.
+            ledger.admitFailover(of: machine, in: records)
+            try await fleet.doom(victim, delay: delay)
+            let reply = try await run(step)
+            try await apply(.powerOff, to: victim)
+            return reply
+        case .recover(let name, let choice): return try await recover(choice, as: name, on: host)
+        case .shutDown:
+            let isPlanned = hosts[host]?.isHealthy == true && hasQuorum
+            let reply = try await run(step)
+            try await apply(.stopDaemon, to: host)
+            try await apply(.powerOff, to: host, isPlanned: isPlanned && reply?.code != nil)
+            return reply
+        case .join:
+            guard !records.members.contains(host), let member = servingMember, hosts.values.allSatisfy(\.isHealthy)
+            else { return nil }
+            try await fleet.join(host, through: member)
+            backupMembers = nil
+        case .backUp:
+            guard hosts[host]?.isServing == true, hasQuorum else { return nil }
+            try removeFile(backup)
+            let reply = try await fleet.covey(["cluster", "backup", backup], on: host)
+            backupMembers = reply.code == 0 ? records.members : nil
+            ledger.noteBackup(of: records)
+            return reply
+        case .restore:
+            guard canRestore, records.members.contains(host) else { return nil }
+            for member in records.members { try await apply(.stopDaemon, to: member) }
+            try await fleet.restore(backup, on: host)
+            ledger.noteRestore()
+            mayHaveLeaks = true
+            for member in records.members { try await apply(.start, to: member) }
+            try await fleet.pass(.seconds(10))
+        }
+        return nil
+    }
+
+    /// Checks data at once, and gives the records time to become true.
+    mutating func check() async throws {
+        try await fleet.pass(.seconds(1))
+        try await eventually { me in
+            let files = HostFiles(of: me.fleet.hosts, in: me.fleet.directory)
+            try me.ledger.checkCopies(me.records, files)
+            try StatusCheck(fleet: me.fleet, records: me.records, hosts: me.hosts, files: files).run()
+        }
+    }
+
+    /// Observes the cluster until a check passes. Without a quorum only double runs are looked for.
+    mutating func eventually(_ check: (inout Operator) async throws -> Void) async throws {
+        let start = (fleet.now, ContinuousClock.now)
+        while try await observe() {
+            do { return try await check(&self) } catch let violation as Violation {
+                if fleet.isOverdue(since: start) { throw violation }
+            }
+            try await fleet.pass(.seconds(4))
+        }
+    }
+
+    mutating func apply(_ event: HostEvent, to host: String, isPlanned: Bool = false) async throws {
+        guard var state = hosts[host] else { return }
+        state.apply(event)
+        guard state != hosts[host] else { return }
+        try await fleet.apply(event, to: host)
+        hosts[host] = state
+        if event == .start { mayHaveLeaks = true }
+        if [.killDaemon, .powerOff, .cut].contains(event), !isPlanned { ledger.crashed.insert(host) }
+        if !hasQuorum { ledger.crashed.formUnion(hosts.filter(\.value.isOn).keys) }
+    }
+
+    private mutating func observe() async throws -> Bool {
+        if let violation = try fleet.violation() { throw violation }
+        guard hasQuorum, let member = servingMember,
+            let new = try await fleet.records(from: member, withOperations: false)
+        else {
+            return false
+        }
+        ledger.observe(new, after: records)
+        records = new
+        for node in records.nodes where node.isReady && hosts[node.metadata.name]?.isHealthy == true {
+            ledger.crashed.remove(node.metadata.name)
+        }
+        for machine in records.machines where machine.status.phase == .running {
+            guard let host = records.host(machine.status.node), hosts[host]?.isServing == true,
+                let markers = try await fleet.markers(of: machine, on: host)
+            else { continue }
+            for (serial, disk) in records.disks(of: machine) {
+                guard let marker = markers[serial] else { continue }
+                try ledger.check(marker, on: disk, of: machine.metadata.name, at: fleet.now)
+            }
+        }
+        return true
+    }
+
+    private func run(_ step: Step) async throws -> Reply? {
+        hosts[step.host]?.isServing == true && hasQuorum || step.words.first == "system"
+            ? try await fleet.covey(step.words, on: step.host) : nil
+    }
+
+    private mutating func write(_ marker: String, to disk: String, of vm: String) async throws {
+        guard let machine = records.machine(vm), let host = records.host(machine.status.node),
+            let serial = records.disks(of: machine).first(where: { $0.value == disk })?.key, hasQuorum
+        else { return }
+        let isAcknowledged = try await fleet.write(marker, to: serial, of: machine, on: host)
+        ledger.note(write: marker, to: disk, isAcknowledged: isAcknowledged, at: fleet.now)
+    }
+
+    private mutating func drain(_ node: String, _ step: Step) async throws -> Reply? {
+        let reply = try await run(step)
+        guard reply?.code == 0 else { return reply }
+        try await eventually { me in
+            let left = me.records.held(by: node)
+            if !left.isEmpty { throw Violation(.drainIsComplete, "node \(node) still has \(left)") }
+        }
+        return reply
+    }
+
+    private mutating func recover(_ choice: Int, as name: String, on host: String) async throws -> Reply? {
+        guard hosts[host]?.isServing == true, hasQuorum else { return nil }
+        let leaks = try await fleet.covey(["doctor", "--leaks", "-q"], on: host).output.split(separator: "\n")
+        guard !leaks.isEmpty else { return Reply(code: 3, output: "", error: "error: there is no leak") }
+        let leak = String(leaks[choice % leaks.count])
+        ledger.noteRecovery(of: leak, as: name)
+        return try await fleet.covey(["doctor", "--leaks", "--recover", leak, "--as", name], on: host)
+    }
+
+    private mutating func removeLost(_ node: String, _ step: Step) async throws -> Reply? {
+        guard hosts[node]?.isOn == false else { return nil }
+        let names = records.held(by: node) + records.images.map(\.metadata.name) + records.kernels.map(\.metadata.name)
+        guard let reply = try await run(step) else { return nil }
+        for name in names where reply.code == nil || reply.mentions(name) {
+            for disk in records.machine(name).map(records.disks)?.values ?? [:].values { ledger.abandon(disk) }
+            ledger.abandon(name)
+        }
+        return reply
+    }
+}
+
+extension Records {
+    /// The VMs, volumes and snapshots of a node.
+    fileprivate func held(by node: String) -> [String] {
+        machines.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
+            + volumes.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
+            + snapshots.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
+    }
+}

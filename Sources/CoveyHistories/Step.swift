@@ -1,0 +1,81 @@
+/// One thing that an operator, a guest or a fault does. Steps name resources, so any subset of a history can be run.
+struct Step: Sendable, CustomStringConvertible {
+    /// What a command may do to data.
+    enum Effect: Sendable {
+        case nothing
+        case creates(String, copying: String?)
+        case deletes(String)
+        case reverts(String, to: String)
+    }
+
+    enum Action: Sendable {
+        case covey([String], Effect)
+        case write(marker: String, disk: String, vm: String)
+        case wait(seconds: Int)
+        case event(HostEvent)
+        case drain(String)
+        case remove(String, force: Bool)
+        /// A migration during which a host loses power.
+        case interrupt(vm: String, to: String, mode: String, victim: String, delay: Int)
+        /// Recovers one of the leaks that the host lists.
+        case recover(as: String, choice: Int)
+        case shutDown
+        case join
+        case backUp
+        case restore
+    }
+
+    let host: String
+    let action: Action
+
+    /// The command that it runs, if it is one.
+    var words: [String] {
+        switch action {
+        case .covey(let words, _): words
+        case .drain(let node): ["node", "drain", node]
+        case .remove(let node, let force): ["node", "rm"] + (force ? ["--force", node] : [node])
+        case .interrupt(let vm, let target, let mode, _, _): ["vm", "migrate", vm, "--to", target, "--mode", mode]
+        case .recover(let name, let choice): ["doctor", "--leaks", "--recover", "LEAK-\(choice)", "--as", name]
+        case .shutDown: ["system", "shutdown"]
+        case .backUp: ["cluster", "backup", "BACKUP"]
+        case .restore: ["cluster", "restore", "BACKUP", "--replace"]
+        case .join: ["cluster", "join"]
+        case .write, .wait, .event: []
+        }
+    }
+
+    var description: String {
+        let command = "\(host)$ covey \(words.joined(separator: " "))"
+        return switch action {
+        case .write(let marker, let disk, let vm): "\(host)$ covey exec \(vm) ...  # write \(marker) to \(disk), sync"
+        case .wait(let seconds): "\(host)$ sleep \(seconds)"
+        case .event(let event): "\(host): \(event.rawValue)"
+        case .interrupt(_, _, _, let victim, let delay): "\(command)  # \(victim) loses power at point \(delay)"
+        case .shutDown: "\(command); poweroff"
+        case .restore: "\(command)  # with all daemons stopped"
+        case .covey, .drain, .remove, .recover, .join, .backUp: command
+        }
+    }
+}
+
+/// The faults that a host has.
+struct HostState: Hashable, Sendable {
+    var isOn = true
+    var hasDaemon = true
+    var isCut = false
+    var isFull = false
+
+    var reachesStore: Bool { isOn && !isCut }
+    var isServing: Bool { reachesStore && hasDaemon }
+    var isHealthy: Bool { isServing && !isFull }
+
+    mutating func apply(_ event: HostEvent) {
+        switch event {
+        case .killDaemon, .stopDaemon: hasDaemon = false
+        case .powerOff: (isOn, hasDaemon) = (false, false)
+        case .start: (isOn, hasDaemon) = (true, true)
+        case .cut, .reconnect: isCut = event == .cut
+        case .fillDisk, .freeDisk: isFull = event == .fillDisk
+        }
+    }
+}

@@ -1,0 +1,53 @@
+import CoveyModel
+import CoveyStore
+import CoveySystem
+import CoveyTesting
+import FoundationEssentials
+import Synchronization
+
+/// The cluster's store and time. Every member votes, and leases do not expire without a quorum.
+final class SimulatedEtcd: Sendable {
+    let clock = ManualClock()
+    private let leaseClock = ManualClock()
+    private let base = Timestamp(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
+    private let current = Mutex<(store: MemoryStore, expiry: Task<Void, any Error>)?>(nil)
+    /// Whether each member reaches the others.
+    let votes = Mutex<[String: Bool]>([:])
+
+    var now: Timestamp { base.advanced(by: clock.now.offset) }
+    var hasQuorum: Bool { votes.withLock { $0.values.count(where: \.self) * 2 > $0.count } }
+
+    var store: MemoryStore {
+        current.withLock { current in
+            if let current { return current.store }
+            let store = MemoryStore(incarnation: "\(UUID())", clock: StoreClock(leaseClock))
+            current = (store, Task { try await store.run() })
+            return store
+        }
+    }
+
+    func open(_ store: any Store) async throws -> Repositories {
+        try await Repositories.open(store, ids: IdentifierSource(time: { self.now }), now: { self.now })
+    }
+
+    func advance(by duration: Duration) {
+        if hasQuorum { leaseClock.advance(by: duration) }
+        clock.advance(by: duration)
+    }
+
+    /// Replaces the store as `covey cluster restore` does.
+    func restore(_ file: String) async throws {
+        let (bytes, replaced) = (try readFile(file, limit: 1 << 30), try await store.incarnation())
+        var (summary, decoder) = (BackupSummary(), BackupDecoder())
+        try summary.take(bytes)
+        guard let header = summary.header else { throw CoveyError(.corrupt, "the backup has no header") }
+        close()
+        let filling = StoreFilling(store)
+        try await filling.begin("a restore")
+        try await filling.write(try decoder.take(bytes))
+        try await filling.publish("\(UUID())", of: header, replacing: replaced)
+        try await open(store).nodes.raiseEpochs()
+    }
+
+    func close() { current.withLock { $0.take()?.expiry.cancel() } }
+}

@@ -1,0 +1,264 @@
+import CCovey
+import CoveyCLI
+import CoveyDaemon
+import CoveyHistories
+import CoveyModel
+import CoveyPKI
+import CoveyStore
+import CoveySystem
+import CoveyTesting
+import CoveyVMM
+import FoundationEssentials
+import Glibc
+import Subprocess
+import Synchronization
+import Testing
+
+/// A cluster in this process. Each host's root is a tmpfs, and time advances only while nothing else can happen.
+final class SimulatedFleet: Fleet {
+    private static let capacity = "size=8g"
+
+    let directory = "/tmp/cvy-h-\(UInt32.random(in: .min ... .max))"
+    let hosts: [String]
+    private let etcd = SimulatedEtcd()
+    private let nodes: [SimulatedNode]
+    private let found = Mutex<Violation?>(nil)
+
+    var materials: Materials {
+        Materials(image: "\(directory)/image", kernel: "\(directory)/kernel", diskMebibytes: 16, canFillDisks: true)
+    }
+
+    var now: Timestamp { etcd.now }
+
+    private init(count: Int) throws {
+        let ca = try CertificateAuthority(name: "test", now: Date())
+        let network = "127.\(Int.random(in: 1...254)).\(Int.random(in: 0...255))"
+        hosts = Array(["a", "b", "c", "d", "e"].prefix(count))
+        nodes = try hosts.enumerated().map { [directory, etcd] number, name in
+            try SimulatedNode(
+                name, address: try #require(IPAddress("\(network).\(number + 1)")), ca: ca, in: directory, etcd: etcd)
+        }
+    }
+
+    static func with<T>(hosts count: Int, _ body: (any Fleet) async throws -> T) async throws -> T {
+        let fleet = try SimulatedFleet(count: count)
+        let result: Result<T, any Error>
+        do {
+            try await fleet.form()
+            result = .success(try await body(fleet))
+        } catch { result = .failure(error) }
+        for node in fleet.nodes {
+            try await node.powerOff()
+            covey_unmount(node.root, COVEY_UNMOUNT_DETACH)
+        }
+        fleet.etcd.close()
+        _ = try await Quiescence.wait()
+        try removeTree(fleet.directory)
+        return try result.get()
+    }
+
+    private func form() async throws {
+        for node in nodes {
+            try makeFolder(node.root)
+            try check("mount", node.root) { covey_mount("tmpfs", node.root, "tmpfs", 0, Self.capacity) }
+        }
+        try writeFileAtomically("\(directory)/kernel", [1])
+        try makeFolder("\(directory)/tree/bin")
+        try writeFileAtomically("\(directory)/tree/bin/sh", Array("#!/bin/sh\n".utf8), mode: 0o755)
+        try await run("mke2fs", "-q", "-t", "ext4", "-d", "\(directory)/tree", "\(directory)/image", "1M")
+        let repositories = try await etcd.open(etcd.store)
+        try await repositories.nodes.formCluster(id: "test")
+        for node in nodes { try await enroll(node) }
+        for node in nodes { node.start() }
+        try await pass(.seconds(2))
+    }
+
+    private func enroll(_ node: SimulatedNode) async throws {
+        let records = try await etcd.open(etcd.store).nodes
+        try await records.claim(node.name, for: node.id)
+        try await records.register(node.record)
+        node.change(isMember: true)
+    }
+
+    private func node(_ host: String) throws -> SimulatedNode { try #require(nodes.first { $0.name == host }) }
+
+    private func run(_ words: String...) async throws {
+        let result = try await Subprocess.run(.name("env"), arguments: Arguments(words), output: .discarded)
+        guard result.terminationStatus.isSuccess else { throw CoveyError(.failure, "\(words) has failed") }
+    }
+
+    // MARK: Time
+
+    func pass(_ duration: Duration) async throws {
+        let end = etcd.clock.now.advanced(by: duration)
+        try await rest()
+        while etcd.clock.now < end { try await tick(min(.seconds(2), etcd.clock.now.duration(to: end))) }
+    }
+
+    /// Some deadlines and polls are on the real clock, so a verdict waits for that too.
+    func isOverdue(since start: (time: Timestamp, real: ContinuousClock.Instant)) -> Bool {
+        now.since(start.time) > .seconds(400) && start.real.duration(to: .now) > .seconds(3)
+    }
+
+    private func tick(_ duration: Duration) async throws {
+        etcd.advance(by: duration)
+        for node in nodes { node.enforceFence() }
+        try await rest()
+    }
+
+    private func rest() async throws {
+        if try await !Quiescence.wait() { throw Violation(.recovers, "a daemon is spinning") }
+        let running = nodes.flatMap { node in node.vmms.filter(\.cpusRun).map { ($0.plan.machine, node.name) } }
+        for (id, places) in Dictionary(grouping: running, by: \.0) where places.count > 1 {
+            found.withLock { $0 = $0 ?? Violation(.runsOnce, "vm \(id) runs on \(places.map(\.1))") }
+        }
+    }
+
+    /// Lets time pass until `body` has returned. Returns nil if it had to be cancelled.
+    private func drive<T: Sendable>(for limit: Duration, _ body: @escaping @Sendable () async -> T) async throws -> T? {
+        let result = Shared<T?>(nil)
+        let task = Task {
+            let value = await body()
+            result.use { $0 = value }
+        }
+        let end = etcd.clock.now.advanced(by: limit)
+        var step = Duration.milliseconds(250)
+        try await rest()
+        while result.use({ $0 == nil }), etcd.clock.now < end {
+            try await tick(step)
+            step = min(step * 2, .seconds(2))
+        }
+        for _ in 0..<30 where result.use({ $0 == nil }) {
+            try await Task.sleep(for: .milliseconds(10))
+            try await rest()
+        }
+        defer { task.cancel() }
+        return result.use { $0 }
+    }
+
+    // MARK: Commands
+
+    func covey(_ words: [String], on host: String) async throws -> Reply {
+        let (streams, socket) = (Shared<[Int32: String]>([:]), try node(host).paths.socket)
+        let code = try await drive(for: .seconds(words.first == "system" || words.first == "node" ? 120 : 30)) {
+            await CommandLineProgram.run(arguments: ["--host", "unix:\(socket)"] + words) { file, text in
+                streams.use { $0[file, default: ""] += text }
+            }
+        }
+        let reply = streams.use { Reply(code: code, output: $0[1] ?? "", error: $0[2] ?? "") }
+        if getenv("COVEY_HISTORY_LOG") != nil { print("\(host)$ covey \(words.joined(separator: " ")): \(reply)") }
+        return reply
+    }
+
+    func records(from host: String, withOperations: Bool) async throws -> Records? {
+        let repositories = try await etcd.open(etcd.store)
+        var records = Records()
+        let present = try await repositories.nodes.present()
+        records.nodes = try await repositories.nodes.list().items.map { node in
+            var node = node
+            let state: Condition.State = present.contains(node.metadata.id) ? .yes : .no
+            node.status.conditions.set(Condition(type: "Ready", state: state, reason: "", message: "", since: now))
+            return node
+        }
+        records.machines = try await repositories.machines.list().items
+        records.volumes = try await repositories.volumes.list().items
+        records.images = try await repositories.images.list().items
+        records.kernels = try await repositories.kernels.list().items
+        records.snapshots = try await repositories.snapshots.list().items
+        if withOperations { records.operations = try await repositories.operations.list().items }
+        // etcd loses a member with its node.
+        for node in nodes where !records.nodes.contains(where: { $0.metadata.id == node.id }) {
+            etcd.votes.withLock { $0[node.name] = nil }
+        }
+        return records
+    }
+
+    // MARK: Hosts
+
+    func apply(_ event: HostEvent, to host: String) async throws {
+        let node = try node(host)
+        switch event {
+        case .killDaemon, .stopDaemon:
+            guard try await drive(for: .seconds(90), { await node.stop(killing: event == .killDaemon) }) != nil else {
+                throw Violation(.recovers, "the daemon of \(host) does not stop")
+            }
+        case .powerOff: try await node.powerOff()
+        case .start: node.start()
+        case .cut, .reconnect: node.change(isCut: event == .cut)
+        case .fillDisk:
+            var facts = statvfs()
+            try check("statvfs", node.root) { statvfs(node.root, &facts) }
+            try resize(node, "nr_blocks=\(max(1, facts.f_blocks - facts.f_bfree))")
+        case .freeDisk: try resize(node, Self.capacity)
+        }
+        try await rest()
+    }
+
+    private func resize(_ node: SimulatedNode, _ option: String) throws {
+        try check("mount", node.root) { covey_mount("tmpfs", node.root, "tmpfs", COVEY_MOUNT_REMOUNT, option) }
+    }
+
+    func doom(_ host: String, delay: Int) throws { try node(host).doom(afterCalls: delay) }
+
+    func join(_ host: String, through member: String) async throws {
+        try await pass(.seconds(8))
+        try await apply(.stopDaemon, to: host)
+        try await enroll(try node(host))
+        try await apply(.start, to: host)
+    }
+
+    func restore(_ file: String, on host: String) async throws {
+        try await pass(.seconds(15))
+        try await etcd.restore(file)
+    }
+
+    // MARK: Guests
+
+    private func guest(_ machine: VirtualMachine, on host: String) throws -> SimulatedHost.Process? {
+        try node(host).vmms.first { $0.plan.machine == machine.metadata.id && $0.cpusRun }
+    }
+
+    func markers(of machine: VirtualMachine, on host: String) throws -> [String: String]? {
+        try guest(machine, on: host)?.writableDisks.reduce(into: [:]) { markers, disk in
+            guard let sector = try? SimulatedDisk(disk).first else {
+                throw Violation(.keepsWrites, "vm \(machine.metadata.name) runs, but \(disk.path) or a layer is gone")
+            }
+            markers[disk.serial] = HostFiles.marker(in: sector)
+        }
+    }
+
+    func write(_ marker: String, to serial: String, of machine: VirtualMachine, on host: String) async throws -> Bool {
+        guard let disk = try guest(machine, on: host)?.writableDisks.first(where: { $0.serial == serial }) else {
+            return false
+        }
+        let sector = Array(marker.utf8) + [UInt8](repeating: 0, count: SimulatedDisk.sector - marker.utf8.count)
+        do {
+            if disk.format == .raw {
+                let file = try openFile(disk.path, .writeOnly)
+                try writeAll(file.raw, sector)
+            } else {
+                try writeFileAtomically("\(directory)/sector", sector)
+                try await run(
+                    "qemu-io", "-f", "qcow2", "-c", "write -s \(directory)/sector 0 512", disk.path)
+            }
+            return true
+        } catch { return false }
+    }
+
+    func vmms(on host: String) throws -> Set<MachineID> { Set(try node(host).vmms.map(\.plan.machine)) }
+
+    func violation() -> Violation? {
+        found.withLock { $0 }
+            ?? nodes.lazy.compactMap { node in
+                node.failure.map { Violation(.recovers, "the daemon of \(node.name) has exited: \($0)") }
+            }.first
+    }
+}
+
+private final class Shared<Value: Sendable>: Sendable {
+    private let value: Mutex<Value>
+
+    init(_ value: Value) { self.value = Mutex(value) }
+
+    func use<T: Sendable>(_ body: (inout Value) -> T) -> T { value.withLock { body(&$0) } }
+}
