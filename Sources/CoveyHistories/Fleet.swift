@@ -41,7 +41,7 @@ package protocol Fleet: Sendable {
 
 /// What resources are made from.
 package struct Materials: Sendable {
-    let image: String
+    package let image: String
     let kernel: String
     let diskMebibytes: Int
     let canFillDisks: Bool
