@@ -94,6 +94,11 @@ package struct LocalGateway: NodeGateway {
         return try await agent.stopMachines(within: limit)
     }
 
+    package func manages(on node: NodeID, _ machine: MachineID) async throws -> Bool {
+        try await check(node)
+        return agent.manages(machine)
+    }
+
     package func cancelShutdown(on node: NodeID) async throws {
         try await check(node)
         agent.cancelShutdown()

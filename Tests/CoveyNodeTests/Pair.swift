@@ -109,6 +109,9 @@ struct Pair: Sendable {
         }
     }
 
+    /// How the first node reaches the second.
+    var peers: any MachinePeers { DirectPeers(from: a.node, other: b) }
+
     func restartAgents() async throws {
         for rig in [a, b] { await rig.kill() }
         try b.start(peers: DirectPeers(from: b.node, other: a))

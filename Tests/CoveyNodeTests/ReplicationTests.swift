@@ -132,6 +132,22 @@ extension VirtualMachine {
         }
     }
 
+    @Test("a check that overlaps the start of a migration keeps the replica")
+    func checkDuringMigration() async throws {
+        try await Pair.replicated { pair in
+            let before = try await pair.a.repositories.machines.get(pair.id)
+            let vm = try #require(pair.a.current?.worker(pair.id)?.vm)
+            await pair.a.kill()
+            _ = try await pair.migrate(to: pair.b, .live)
+            let (artifacts, peers) = (SimulatedArtifacts(pair.a.host, tools: "\(pair.a.folder)/tools"), pair.peers)
+            let source = CopySource(
+                vm: vm, peers: peers, images: artifacts, disks: artifacts,
+                volumes: SimulatedVolumes(pair.a.host, folder: "\(pair.a.folder)/volumes"), progress: ProgressBoard())
+            _ = try await Replicator(vm: vm, peers: peers, source: source, loans: DiskLoans()).check(before)
+            #expect(try await pair.a.repositories.machines.get(pair.id).replica == before.replica)
+        }
+    }
+
     @Test("a volume that was resized under a running VM has its size after a failover", arguments: [true, false])
     func resized(isFinished: Bool) async throws {
         try await Pair.replicated { pair in

@@ -153,6 +153,8 @@ final class FakeGateway: NodeGateway {
         [MachineShutdown(name: "local", isDone: true, phase: .stopped)]
     }
 
+    func manages(on node: NodeID, _ machine: MachineID) -> Bool { false }
+
     func cancelShutdown(on node: NodeID) {}
 
     func recover(on node: NodeID, leak id: String, as name: String?, in tenant: Tenant?) async throws

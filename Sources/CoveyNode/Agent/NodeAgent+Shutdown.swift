@@ -15,6 +15,9 @@ extension NodeAgent {
         }
     }
 
+    /// Whether a VM is on this node, or has left and is still being cleaned up.
+    package func manages(_ id: MachineID) -> Bool { worker(id) != nil }
+
     /// Forgets the holds of ``stopMachines(within:)`` that have not been stored yet.
     package func cancelShutdown() {
         for vm in allWorkers.map(\.vm) where vm.slot.state.unstoredHold != nil {

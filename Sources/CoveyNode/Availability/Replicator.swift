@@ -80,7 +80,9 @@ struct Replicator: Sendable {
         do { try await peers.send(header, to: replica.node) { _ in } } catch let error as CoveyError
             where error.code == .notFound || error.code == .conflict
         {
-            // After a conflict the node has another complete copy, which is better than none.
+            // A migration that has begun meanwhile is refused with a conflict too.
+            if error.code == .conflict, try await vm.store.load().pendingMigration != nil { return }
+            // After another conflict the node has another complete copy, which is better than none.
             try await vm.store.updateStatus { status in
                 guard status.replica?.copy == id else { return }
                 if error.code == .notFound { status.replica = nil } else { status.replica?.outdated = true }

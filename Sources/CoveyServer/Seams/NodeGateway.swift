@@ -310,6 +310,9 @@ package protocol NodeGateway: Sendable {
     /// Shuts the node's guests down without the store, for a shutdown of its host.
     func stopMachines(on node: NodeID, within limit: Duration) async throws -> [MachineShutdown]
 
+    /// Whether a VM is on the node, or has left and is still being cleaned up there.
+    func manages(on node: NodeID, _ machine: MachineID) async throws -> Bool
+
     /// Lets the VMs of ``stopMachines(on:within:)`` start again, unless their holds have been stored since.
     func cancelShutdown(on node: NodeID) async throws
 

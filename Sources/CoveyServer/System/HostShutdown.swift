@@ -93,6 +93,8 @@ struct HostShutdown: Sendable {
                 try await migrate(machine)
             }
             for id in waiting.subtracting(listed.map(\.metadata.id)).sorted() {
+                // An interrupted cleanup would leave its old disks as leaks.
+                if left > .zero, try await context.gateway.manages(on: local, id) { continue }
                 waiting.remove(id)
                 guard let machine = try await ifFound({ try await repositories.machines.get(id) }) else { continue }
                 var outcome = MachineShutdown(machine, isDone: true)

@@ -84,6 +84,7 @@ struct LongRunbookTests {
                     try await runbook.perform("Reboot a host", on: host)
                     try await client.check(after: "the reboot of \(host.name)")
                     #expect(try await host.owner(of: "db").name != host.name)
+                    #expect(try await !host.run("doctor", "--leaks").text.contains("failover or migration"))
                 }
 
                 try await move(to: c, runbook)
