@@ -272,7 +272,7 @@ package final class EtcdMember: Sendable {
     }
 
     /// The record with the address of the settings. A member at another one is stopped: the host may have lost that.
-    private func relocated(_ record: MemberRecord) async throws -> MemberRecord {
+    func relocated(_ record: MemberRecord) async throws -> MemberRecord {
         guard let listen = settings.listen, listen.host != record.host || listen.port != record.clientPort else {
             return record
         }

@@ -134,6 +134,7 @@ extension EtcdMember {
                     .notFound, "there is no etcd member in \(folder.path) to recover from",
                     remedy: "restore a snapshot or a backup: covey system restore FILE")
             }
+            record = try await relocated(record)
             record.phase = .voting
             record.others = nil
             record.cluster = "\(record.name)=\(record.peer)"

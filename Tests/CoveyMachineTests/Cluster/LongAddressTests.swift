@@ -10,7 +10,9 @@ struct LongAddressTests {
     ]
 
     /// Gives a host another address under its running VMs, and returns it with that.
-    private func renumber(_ host: LocalCluster.Host, to address: String) async throws -> LocalCluster.Host {
+    private func renumber(_ host: LocalCluster.Host, to address: String, isSurvivor: Bool = false) async throws
+        -> LocalCluster.Host
+    {
         let set = ["cluster", "set-address", address, "--root", host.root]
         #expect(try await host.run(set).error.contains("in use by another daemon"))
         try await host.stop()
@@ -20,6 +22,10 @@ struct LongAddressTests {
         let refused = try await covey(["daemon", "--root", host.root], in: host)
         #expect(refused.code != 0 && refused.error.contains("covey cluster set-address"), "\(refused)")
         try #require(try await covey(set, in: host).code == 0)
+        if isSurvivor {
+            let restored = try await covey(["cluster", "restore", "--survivor", "--root", host.root], in: host)
+            try #require(restored.code == 0, "\(restored)")
+        }
         try await host.start()
         return LocalCluster.Host(cluster: host.cluster, name: host.name, address: address)
     }
@@ -72,6 +78,10 @@ struct LongAddressTests {
             let nodes = try await c.status().nodes.sorted { $0.metadata.name < $1.metadata.name }
             #expect(nodes.map(\.status.etcd) == [a, b, c].map { "\($0.address):7445" })
             #expect(try await c.machine("web").status.pid == pid)
+
+            try await b.powerOff()
+            c = try await renumber(c, to: "192.0.2.33", isSurvivor: true)
+            #expect(try await c.status().nodes.contains { $0.status.etcd == "192.0.2.33:7445" })
         }
     }
 
