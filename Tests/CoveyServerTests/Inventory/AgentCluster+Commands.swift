@@ -49,7 +49,7 @@ extension AgentCluster {
         return made.volume.metadata.id
     }
 
-    /// A running VM whose root disk begins with its name.
+    /// A running VM. Its root disk begins with its name, unless it is replicated: a round fails if a disk has grown.
     func addMachine(
         _ name: String, on host: Host, image: String = "base", volume: VolumeID? = nil, isReplicated: Bool = false
     ) async throws -> MachineID {
@@ -69,8 +69,11 @@ extension AgentCluster {
             .standard, name: name, spec: spec, node: host.id, requestID: requestID)
         let id = made.machine.metadata.id
         try await finish(made.operation)
-        if isReplicated { try await wait(id) { $0.status.replica != nil } }
-        try write(name, to: host.layout.disk(id))
+        if isReplicated {
+            try await wait(id) { $0.status.replica != nil }
+        } else {
+            try write(name, to: host.layout.disk(id))
+        }
         try await host.awaitNote(.vm, id)
         return id
     }

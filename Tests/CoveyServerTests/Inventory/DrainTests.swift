@@ -58,7 +58,8 @@ struct DrainTests {
             let removal = try await cluster.removal(of: first)
             let refusal = await #expect(throws: CoveyError.self) { try await removal.check(isSilent: false) }
             #expect(refusal?.message == "node \(first.name) still has the replica of vm db")
-            #expect(try await cluster.drain(first) == ["replica db: moved"])
+            let steps = try await cluster.drain(first)
+            try #require(steps == ["replica db: moved"])
             #expect(try await cluster.repositories.machines.get(id).status.replica?.node == second.id)
             try await removal.check(isSilent: false)
             #expect(try await cluster.drain(second).joined().contains("the replica of vm db cannot move"))

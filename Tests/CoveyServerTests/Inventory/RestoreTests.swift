@@ -51,6 +51,7 @@ struct RestoreTests {
             let a = cluster.a
             let volume = try await cluster.addVolume("data", on: a)
             let id = try await cluster.addMachine("db", on: a, volume: volume, isReplicated: true)
+            try cluster.write("db", to: a.layout.disk(id))
             try cluster.write("lost row", to: a.path(volume))
             let backup = try await cluster.backup()
             let new = try await cluster.failOver(id)
@@ -231,7 +232,8 @@ struct RestoreTests {
             let first = try cluster.host(try await cluster.repositories.machines.get(id).status.replica?.node)
             let second = first === cluster.b ? cluster.c : cluster.b
             let backup = try await cluster.backup()
-            #expect(try await cluster.drain(first) == ["replica db: moved"])
+            let steps = try await cluster.drain(first)
+            try #require(steps == ["replica db: moved"])
             try await second.awaitNote(.vm, id)
             try await cluster.restore(backup, starting: [first, second])
             try await cluster.repositories.restores.excuse(cluster.a.id)
