@@ -23,8 +23,10 @@ extension SimulatedVMM: BackupVMM {
             guard let plan = (process.plan.disks + process.plugged.values).first(where: { $0.serial == serial }) else {
                 throw CoveyError(.notFound, "the VMM has no disk \(serial)")
             }
-            return Capture(
-                size: try process.size(of: plan), disk: try SimulatedDisk(plan), isIncremental: isIncremental)
+            // A root disk that was empty at the launch has grown with its first sector.
+            let disk = try SimulatedDisk(plan)
+            let size = max(try process.size(of: plan), Int64(disk.first.count))
+            return Capture(size: size, disk: disk, isIncremental: isIncremental)
         }
     }
 
