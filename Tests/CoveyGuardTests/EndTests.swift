@@ -22,6 +22,8 @@ import Testing
             try await client.signal("signalled", SIGTERM)
             try await client.forget("signalled")
             try await client.forget("signalled")
+            // An unknown process counts as ended, as all do after a reboot.
+            try await client.kill("signalled")
             await #expect(throws: CoveyError.self) { try await client.waitForExit("signalled") }
             await #expect(throws: CoveyError.self) { try await client.signal("signalled", SIGTERM) }
         }

@@ -1,8 +1,10 @@
+import CoveyControl
 import CoveyModel
 import CoveyPKI
 import CoveyStore
 import CoveyTesting
 import FoundationEssentials
+import Logging
 import Synchronization
 import Testing
 
@@ -132,6 +134,34 @@ private struct Fixture: Sendable {
         let fixture = try await Fixture()
         fixture.store.setFaults { _ in .unavailable }
         #expect(try await fixture.shutDown().map(\.name) == ["local"])
+    }
+
+    @Test("a forced removal overrides an outdated replica, and lists the loss")
+    func forced() async throws {
+        let fixture = try await Fixture()
+        let (id, repositories, clock) = (try await fixture.add("db"), fixture.repositories, ManualClock())
+        try await repositories.machines.updateStatus(id) { status in
+            status.replica?.outdated = true
+            status.conditions.set(
+                Condition(type: Condition.fenced, state: .yes, reason: "", message: "", since: Fixture.now))
+        }
+        _ = try await repositories.fencing.beat(fixture.a, declaring: FenceTerms(timeout: .seconds(1), hold: .zero))
+        _ = try await fixture.store.transact(Transaction(success: [.delete("presence/\(fixture.a)")]))
+        var controller = FailoverController(
+            repositories, node: fixture.b, now: { Fixture.now }, clock: StoreClock(clock),
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+        for _ in 0..<3 {
+            try await controller.pass()
+            clock.advance(by: .seconds(10))
+        }
+        #expect(try await repositories.machines.get(id).whyUnprotected?.hasSuffix("accepts the loss") == true)
+        let node = try await repositories.nodes.get(fixture.a)
+        async let lost = FailoverOverrides(context: fixture.context).evacuate(node)
+        repeat {
+            try await Task.sleep(for: .milliseconds(50))
+            try await controller.pass()
+        } while try await repositories.machines.get(id).status.node == fixture.a
+        #expect(try await lost.map { $0.hasPrefix("writes of vm db, which starts from its replica") } == [true])
     }
 
     @Test("a VM is named as unprotected as soon as its replica's node is cordoned or silent")

@@ -33,9 +33,6 @@ struct FailoverOverrides {
     func evacuate(_ node: Node) async throws -> [String] {
         let (name, now) = (node.metadata.name, context.repositories.now())
         let before = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
-        let losses = before.filter { $0.spec.task == nil && !$0.hasFinalReplica }.map {
-            "writes of vm \($0.metadata.name), which starts from \($0.failoverSource(at: now))"
-        }
         // The confirmation lifts these blocks, once the controller has seen it.
         let wasConfirmed = try await fencing.marks()[node.metadata.id]?.isConfirmed == true
         let lifted = before.filter { !wasConfirmed && $0.failoverObstacle(at: now)?.canBeOverridden == true }
@@ -45,18 +42,23 @@ struct FailoverOverrides {
                 .conflict, "node \(name) sends heartbeats, so its host is not off",
                 remedy: "move its VMs with covey node drain \(name), and remove it without --force")
         }
-        var stuck: [String] = []
+        var (stuck, left) = ([String](), [VirtualMachine]())
         _ = try await poll {
-            let left = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
+            left = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
             let blocks = left.map {
                 $0.status.conditions.first { $0.type == Condition.failoverBlocked && !lifted.contains($0) }?.message
             }
             stuck = zip(left, blocks).map { "vm \($0.metadata.name)\($1.map { " (\($0))" } ?? "")" }
             return blocks.contains(nil) ? stuck : []
         }
+        let staying = Set(left.map(\.metadata.id))
+        let losses = before.filter { $0.spec.task == nil && !$0.hasFinalReplica && !staying.contains($0.metadata.id) }
+            .map { "writes of vm \($0.metadata.name), which starts from \($0.failoverSource(at: now))" }
         guard stuck.isEmpty else {
+            // A repeat of the command no longer sees the VMs that have left.
+            let lost = losses.map { "; lost: \($0)" }.joined()
             throw CoveyError(
-                .conflict, "cannot fail over \(stuck.prefix(5).joined(separator: ", "))",
+                .conflict, "cannot fail over \(stuck.prefix(5).joined(separator: ", "))\(lost)",
                 remedy: "make room on another node, or delete with covey rm -f; then repeat the command")
         }
         return losses
