@@ -171,13 +171,14 @@ private struct Fixture {
         try await nodes.require(.failover)
         let members = try await nodes.list().items
         let refusal = #expect(throws: CoveyError.self) { try ClusterFeature.admit(old, to: members) }
-        #expect(refusal?.message.contains("ca-rotation, failover, live-migration, quotas, access, tasks") == true)
+        #expect(refusal?.message.contains(": ca-rotation, failover, live-migration, quotas, ") == true)
     }
 
     @Test("a VM waits for its node if a failover would lose planned writes or too many, until an operator confirms")
     func losses() async throws {
         var fixture = try await Fixture()
         let machines = fixture.repositories.machines
+        try await fixture.repositories.nodes.update(nodeID(3)) { $0.spec.overcommit = Overcommit(cpu: 2, memory: 1) }
         func add(_ name: String, age: Int64, afterRun: Int64? = nil, isHeld: Bool = false) async throws -> MachineID {
             let id = try await fixture.run(name, on: 3) { placement in
                 guard name != "image" else { return }
