@@ -116,6 +116,9 @@ struct LongAddressTests {
             let client = LocalCluster.Host(cluster: cluster, name: "switch", address: "192.0.2.100")
             try await client.awaitResponses("\(address):8080", ["web"])
 
+            try await eventually("another node has the VM's image and kernel", within: .seconds(240)) {
+                try await c.machine("web").status.standby != nil
+            }
             let before = try await c.machine("web")
             try #require(try await cluster.script(["off", "a"]).code == 0)
             #expect(try await c.awaitRun(after: before).status.node != before.status.node)
