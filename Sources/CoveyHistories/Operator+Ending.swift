@@ -9,6 +9,7 @@ extension Operator {
         try await awaitRecovery()
         try await check()
         for node in records.nodes where node.spec.cordoned { try await succeed("node", "uncordon", node.metadata.name) }
+        try await awaitOperations()
         for machine in records.machines where machine.status.phase != .running && mustStart(machine) {
             try await succeed("vm", machine.status.phase == .paused ? "resume" : "start", machine.metadata.name)
         }
@@ -34,6 +35,9 @@ extension Operator {
             if fleet.isOverdue(since: start) { throw Violation(.recovers, "not every node is ready") }
             try await fleet.pass(.seconds(2))
         }
+    }
+
+    private mutating func awaitOperations() async throws {
         try await eventually { me in
             let open = try await me.fleet.records(from: me.records.members[0], withOperations: true)?.operations ?? []
             guard let first = open.first(where: { !$0.status.state.isFinal }) else { return }

@@ -38,6 +38,7 @@ struct HistoryTests {
             }
             Issue.record("COVEY_HISTORY=\(seed), \(hosts) hosts, \(history)")
         }
+        #expect(successes["write", default: 0] > 0 || count == 1, "the histories must write data")
         print(successes.sorted { $0.key < $1.key }.map { "\($0): \($1)" }.joined(separator: ", "))
     }
 }

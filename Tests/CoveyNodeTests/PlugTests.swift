@@ -97,6 +97,26 @@ extension VirtualMachine {
         }
     }
 
+    @Test("a volume that a VM began with and has lost does not return with its saved memory")
+    func unpluggedBeforeSuspend() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let volume = try await rig.volume("data")
+            let id = try await rig.machine("web", with: [VolumeMount(volume: "data", volumeID: volume, path: "/data")])
+            try await rig.detach(volume, from: id)
+            try await rig.gone(volume, id)
+            try await rig.want(id, .suspendMachine) { ($0.wanted, $0.suspends) = (.stopped, true) }
+            try await rig.wait(id, "suspended") { $0?.status.isKept == true && $0?.status.phase == .stopped }
+            try await rig.want(id, .startMachine) { spec in
+                (spec.wanted, spec.suspends) = (.running, false)
+                spec.startRequest += 1
+            }
+            try await rig.wait(id, "resumed") { $0?.status.runGeneration == 2 && $0?.status.phase == .running }
+            let plan = try #require(rig.host.processes["vm-\(id)-2"]?.plan)
+            #expect(plan.state != nil && !plan.disks.contains { $0.serial == rig.serial(volume) })
+        }
+    }
+
     @Test("a volume in use stays, mounted and its machine's alone, with the reason; once it is not, it goes")
     func busy() async throws {
         try await Rig.with { rig in

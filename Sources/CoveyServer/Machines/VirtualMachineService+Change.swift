@@ -11,10 +11,12 @@ extension VirtualMachineService {
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
         let machine = try await machine(request.tenant, request.name)
+        // Before the call is forwarded, since an older node would ignore these fields.
+        if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
+        if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
         try await context.preferNode(of: machine)
         let validation = try await context.validation(on: machine.status.node)
         try validation.check(change)
-        if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
         if let disk = change.disk { try await context.checkResize(of: machine, to: disk) }
         let (resolution, tenant) = (MachineResolution(context), try Tenant(named: request.tenant))
         let asked = change.fingerprint

@@ -63,13 +63,14 @@ final class RealFleet: Fleet {
         struct Unreadable: Error {}
         func read<T: Decodable>(_ words: String...) async throws -> T {
             let outcome = try await run(words + ["-o", "json"], on: host, seconds: 30)
+            try #require(outcome.code != 2, "\(outcome)")
             guard outcome.code == 0 else { throw Unreadable() }
             return try JSONDecoder().decode(T.self, from: Data(outcome.bytes))
         }
         var records = Records()
         do {
             records.nodes = (try await read("cluster", "status") as ClusterStatus).nodes
-            records.machines = (try await read("vm", "ls", "-a") as List<VirtualMachine>).items
+            records.machines = (try await read("vm", "ls") as List<VirtualMachine>).items
             records.volumes = (try await read("volume", "ls") as List<Volume>).items
             records.images = (try await read("image", "ls") as List<Image>).items
             records.kernels = (try await read("kernel", "ls") as List<Kernel>).items

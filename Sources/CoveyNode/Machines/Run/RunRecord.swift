@@ -62,7 +62,10 @@ package struct RunRecord: Hashable, Codable, Sendable {
         volumes = machine.status.volumes
         shape = machine.status.shape
         let isPlugged = { (mount: VolumeMount) in mount.volumeID.flatMap(machine.status.slot) != nil }
-        spec.volumes = spec.volumes.filter { !isPlugged($0) } + machine.spec.volumes.filter(isPlugged)
+        // One that was unplugged may belong to another VM by now.
+        let held = machine.status.volumes + machine.spec.volumeIDs
+        let isPresent = { (mount: VolumeMount) in mount.volumeID.map(held.contains) ?? true }
+        spec.volumes = spec.volumes.filter { isPresent($0) && !isPlugged($0) } + machine.spec.volumes.filter(isPlugged)
         for index in spec.volumes.indices { spec.volumes[index].leaving = false }
     }
 
