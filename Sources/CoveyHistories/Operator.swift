@@ -26,10 +26,6 @@ struct Operator {
         records.nodes.isEmpty || records.members.count { hosts[$0]?.reachesStore == true } * 2 > records.nodes.count
     }
 
-    private var servingMember: String? {
-        (records.nodes.isEmpty ? fleet.hosts : records.members).first { hosts[$0]?.isServing == true }
-    }
-
     /// Carries out a step, unless it makes no sense in this state. Returns nil if it did not run a command.
     mutating func perform(_ step: Step) async throws -> Reply? {
         let host = step.host
@@ -58,7 +54,8 @@ struct Operator {
             try await apply(.powerOff, to: host, isPlanned: isPlanned && reply?.code != nil)
             return reply
         case .join:
-            guard !records.members.contains(host), let member = servingMember, hosts.values.allSatisfy(\.isHealthy)
+            guard !records.members.contains(host), let member = records.members.first,
+                hosts.values.allSatisfy(\.isHealthy)
             else { return nil }
             try await fleet.join(host, through: member)
             backupMembers = nil
@@ -115,11 +112,7 @@ struct Operator {
 
     private mutating func observe() async throws -> Bool {
         if let violation = try fleet.violation() { throw violation }
-        guard hasQuorum, let member = servingMember,
-            let new = try await fleet.records(from: member, withOperations: false)
-        else {
-            return false
-        }
+        guard hasQuorum, let new = try await read() else { return false }
         ledger.observe(new, after: records)
         records = new
         for node in records.nodes where node.isReady && hosts[node.metadata.name]?.isHealthy == true {
@@ -135,6 +128,14 @@ struct Operator {
             }
         }
         return true
+    }
+
+    /// A host that was a member at the last look may have been removed since.
+    private func read() async throws -> Records? {
+        for host in fleet.hosts where hosts[host]?.isServing == true {
+            if let records = try await fleet.records(from: host, withOperations: false) { return records }
+        }
+        return nil
     }
 
     private func run(_ step: Step) async throws -> Reply? {

@@ -47,6 +47,7 @@ import Testing
         "PoolController": nil, "ForkCopies": nil, "MachineRun+Pool": nil,
         // VMs without a run.
         "MachineActions": nil, "UnboundMachines": nil, "MachineCloning": nil, "VMPruneCommand": nil,
+        "RestoreCorrection+Machines": nil,
         // Other resources.
         "Volumes": nil, "Snapshots": nil, "Tasks": nil,
     ]

@@ -62,7 +62,8 @@ import Testing
     func execEndsWithRun() async throws {
         try await Rig.with { rig in
             let agent = try rig.start()
-            let (machine, created) = try await rig.create("web") { $0.restart = .always }
+            // A restart policy could begin the next run before the exec, which would then never end.
+            let (machine, created) = try await rig.create("web")
             let id = machine.metadata.id
             _ = try await rig.wait(created)
             for generation in 1...5 {
@@ -81,6 +82,8 @@ import Testing
                     // The run was over before the exec began, which is an answer as well.
                 }
                 await dies
+                try await rig.wait(id, "the end of the run") { $0?.status.phase.holdsNothing == true }
+                try await rig.want(id, .startMachine) { $0.wantStart(cold: false) }
             }
         }
     }

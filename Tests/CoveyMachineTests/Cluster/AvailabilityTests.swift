@@ -44,7 +44,7 @@ struct AvailabilityTests {
         try await a.succeed("vm", "migrate", "db", "--to", "b", "--mode", "live")
         try await a.succeed("volume", "create", "spare", "--size", "16M", "--node", "b")
         let drain = try await a.run("node", "drain", "b")
-        #expect(try await a.succeed("volume", "ls").text.contains(#/spare +ready +\S+ +ext4 +[ac]\s/#))
+        #expect(try await a.succeed("volume", "ls").text.contains(#/spare +ready +16 MiB +ext4 +[ac]\s/#))
         #expect(
             drain.code == 4 && drain.text.contains("moved to") && drain.text.contains("asks for another"), "\(drain)")
         try await a.succeed("node", "uncordon", "b")

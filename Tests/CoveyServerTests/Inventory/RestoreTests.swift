@@ -97,7 +97,8 @@ struct RestoreTests {
                 $0.status.conditions.contains { $0.type == Condition.diskMissing }
             }
             #expect(machine.status.lastError?.code == .notFound || machine.status.lastError?.code == .conflict)
-            try await until { try await a.agent.leaks().compactMap(\.resource).sorted() == ["vm db", "volume data"] }
+            // Each is listed twice if the lost node had time to send a replica here.
+            try await until { Set(try await a.agent.leaks().compactMap(\.resource)) == ["vm db", "volume data"] }
             try await cluster.stop(id)
             try await cluster.request(id, .startMachine, expecting: .failed) { $0.wantStart(cold: false) }
             #expect(cluster.vmms(of: id) == [])
