@@ -41,9 +41,9 @@ struct EtcdPartitionTests {
             revisions.append(try await store.transact(Transaction(success: [.put("t/a", [2])])).revision)
             // Whoever asks this member alone is told nothing that is not agreed on.
             let proof = await #expect(throws: CoveyError.self) { try await alone.transact(Self.proof) }
-            #expect(proof?.retryable == true && proof?.remedy?.contains("majority of members") == true)
+            #expect(proof?.retryable == true && proof?.remedy?.contains("a majority of") == true)
             let read = await #expect(throws: CoveyError.self) { try await alone.get("t/a") }
-            #expect(read?.code == .unavailable && read?.remedy?.contains("majority of members") == true)
+            #expect(read?.code == .unavailable && read?.remedy?.contains("a majority of") == true)
             _ = await #expect(throws: CoveyError.self) { try await alone.transact(Self.put("t/lost", 1)) }
             await store.health.look()
             #expect(store.health.trouble?.error.message.contains("2 of 3 members are healthy") == true)
@@ -142,7 +142,7 @@ struct EtcdPartitionTests {
         // It may take a moment until it knows.
         try await eventually {
             do { _ = try await store.get(.incarnation) } catch let error as CoveyError {
-                return error.code == .unavailable && error.remedy?.contains("majority of members") == true
+                return error.code == .unavailable && error.remedy?.contains("a majority of") == true
             }
             return false
         }
