@@ -8,6 +8,7 @@ struct Drain: Sendable {
     private static let limit = Duration.seconds(6 * 3600)
     /// How long it waits for a replica that nothing is being done about.
     private static let patience = Duration.seconds(30)
+    /// It polls, since a wait depends on several records, on heartbeats and on the time.
     private static let pause = Duration.milliseconds(100)
 
     let context: ServiceContext

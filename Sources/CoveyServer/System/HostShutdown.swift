@@ -58,7 +58,7 @@ struct HostShutdown: Sendable {
         let (changes, wake) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
-            // If the watch fails, the timer is left.
+            // The timer notices the deadlines, which no record announces, and stands in if the watch fails.
             group.addTask { for try await _ in repositories.machines.watch() { wake.yield() } }
             group.addTask {
                 while true {
