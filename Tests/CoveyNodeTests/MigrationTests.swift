@@ -157,4 +157,13 @@ import Testing
         health.noteLapse(at: .seconds(300))
         #expect([301, 421].map { reason(at: $0) } == ["Flapping", nil])
     }
+
+    @Test(
+        "two fencings make a node flap, and two restores do not",
+        arguments: [(["x/1", "x/2", "x/3"], true), (["x/1", "y/1", "z/1"], false), (["x/1", "x/2", "y/1"], false)])
+    func epochs(_ epochs: [String], flaps: Bool) {
+        var (health, last) = (NodeHealth(), NodeHealth.LastEpoch?.none)
+        for epoch in epochs { last = health.noteEpoch(epoch, after: last, sinceBoot: .seconds(9), at: .seconds(1)) }
+        #expect((health.trouble(disk: .gibibytes(9), memory: nil, at: .seconds(2)) != nil) == flaps)
+    }
 }

@@ -30,12 +30,13 @@ struct NodeHealth: Sendable {
     /// The other nodes have taken this one for silent.
     mutating func noteLapse(at now: Duration) { lapses = lapses.suffix(1) + [now] }
 
-    /// Notes the epoch that the daemon has started with. Two fencings count as two lapses.
+    /// Notes the epoch that the daemon has started with. Two fencings count as two lapses; a restore is none.
     ///
     /// - Parameter sinceBoot: The same instant as `now`, on the clock that all processes of the host share.
     mutating func noteEpoch(_ epoch: String, after last: LastEpoch?, sinceBoot: Duration, at now: Duration) -> LastEpoch
     {
-        guard let last else { return LastEpoch(epoch: epoch) }
+        let incarnation = { (epoch: String) in epoch.split(separator: "/").dropLast() }
+        guard let last, incarnation(last.epoch) == incarnation(epoch) else { return LastEpoch(epoch: epoch) }
         guard last.epoch != epoch else { return last }
         if let earlier = last.changedAt, earlier <= sinceBoot { lapses = [now - (sinceBoot - earlier), now] }
         return LastEpoch(epoch: epoch, changedAt: sinceBoot)
