@@ -112,6 +112,9 @@ final class ArtifactController: Sendable {
     private func reconcile(image id: ImageID, _ changed: @escaping @Sendable () -> Void) async throws -> Duration? {
         if let image = try await ifFound({ try await repositories.images.get(id) }) {
             try await consider(image, changed)
+            if image.status.state == .ready, image.status.node == nil, image.spec.isRepeatable {
+                return try await local.replaceLostCopy(of: .image(id))
+            }
         } else {
             await drop("\(id)") { try await inventory.remove(id) }
             changed()
@@ -122,6 +125,9 @@ final class ArtifactController: Sendable {
     private func reconcile(kernel id: KernelID, _ changed: @escaping @Sendable () -> Void) async throws -> Duration? {
         if let kernel = try await ifFound({ try await repositories.kernels.get(id) }) {
             try await consider(kernel, changed)
+            if kernel.status.state == .ready, kernel.status.node == nil, kernel.spec.isRepeatable {
+                return try await local.replaceLostCopy(of: .kernel(id))
+            }
         } else {
             await drop("\(id)") { try await inventory.remove(id) }
             changed()

@@ -85,6 +85,19 @@ final class LocalArtifacts: Sendable {
         }
     }
 
+    /// Fetches a repeatable image or kernel whose node was removed, so that this node can claim it. One node does this.
+    ///
+    /// - Returns: When to look again.
+    func replaceLostCopy(of artifact: ArtifactID) async throws -> Duration? {
+        guard fetcher != nil else { return nil }
+        guard try await repositories.nodes.present().min() == node.id else { return .seconds(60) }
+        do { _ = try await obtain(artifact) } catch let error as CoveyError where !error.isOutage {
+            // The copy has logged why its source failed.
+            return .seconds(600)
+        }
+        return .seconds(2)
+    }
+
     /// Whether this node looks after an image. One that nobody looks after is taken, where its content is here or still to
     /// come.
     func isMine(_ image: Image) async throws -> Bool {

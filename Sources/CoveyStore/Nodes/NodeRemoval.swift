@@ -81,7 +81,7 @@ package struct NodeRemoval: Sendable {
         }
         return items.filter { isLastCopy($0) && !$0.isDeleting }.map { item in
             item.text + (item.tenant == "\(Tenant.standard)" ? "" : " of tenant \(item.tenant)")
-                + (item.isRepeatable ? " (it is fetched from its source when a VM needs it)" : "")
+                + (item.isRepeatable ? " (it is fetched from its source again)" : "")
         }
     }
 

@@ -91,6 +91,20 @@ struct DrainTests {
         }
     }
 
+    @Test("a kernel whose only copy is lost is fetched from its source by another node")
+    func fetchedAgain() async throws {
+        try await AgentCluster.with { cluster in
+            let kernel = try await cluster.addKernel("only", on: cluster.c)
+            try await cluster.stop(cluster.c)
+            try removeTree(cluster.c.artifacts.path(kernel))
+            let lost = try await cluster.removal(of: cluster.c, force: true).perform()
+            #expect(lost == ["kernel only (it is fetched from its source again)"])
+            try await until { try await cluster.repositories.kernels.get(kernel).status.node != nil }
+            let status = try await cluster.repositories.kernels.get(kernel).status
+            #expect(try status.state == .ready && fileExists(cluster.host(status.node).artifacts.path(kernel)))
+        }
+    }
+
     @Test("a copy on a silent node does not allow the removal of a working one")
     func silentHolder() async throws {
         try await AgentCluster.with { cluster in
