@@ -25,6 +25,7 @@ extension DataItem {
         }
         if let saved = try? KeptMemory(folder: layout.suspended(id)).readRecord() {
             found.run = max(found.run, saved.runGeneration)
+            if !fileExists(layout.handle(id)) { found.volumes = saved.volumes ?? saved.spec.volumeIDs }
             found.suspended = SuspendedRun(
                 runGeneration: saved.runGeneration, at: node.clock.now(), size: ByteCount(saved.size ?? 0))
         }

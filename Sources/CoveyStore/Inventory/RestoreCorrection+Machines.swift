@@ -119,6 +119,13 @@ extension RestoreCorrection {
         status.replica?.outdated = true
         let wasDown = status.phase == .stopped || status.phase == .failed
         (status.forking, status.pid, status.suspended) = (nil, nil, found.hasHandle ? nil : found.suspended)
+        // Its volumes may be gone, or belong to another VM.
+        if status.suspended != nil, Set(found.volumes) != Set(spec.volumeIDs) {
+            status.suspended = nil
+            let message =
+                "the store was restored with other volumes than its saved memory has; its next start is a boot"
+            try await machines.table.tell([Happening(.stopped, message, detail: "restore")], loaded, &draft)
+        }
         // Its disk has diverged from what it was to be copied from.
         status.beganWith = spec.origin?.template ?? status.beganWith
         status.copiedFrom = spec.source?.machine ?? status.copiedFrom

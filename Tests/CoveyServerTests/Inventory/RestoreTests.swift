@@ -294,6 +294,24 @@ struct RestoreTests {
         }
     }
 
+    @Test("saved memory is not resumed with a volume that the restored VM does not have")
+    func otherVolumes() async throws {
+        try await AgentCluster.with { cluster in
+            let id = try await cluster.addMachine("web", on: cluster.a)
+            try await cluster.stop(id)
+            let backup = try await cluster.backup()
+            let volume = try await cluster.addVolume("late", on: cluster.a)
+            _ = try await cluster.repositories.volumes.attach(
+                volume, to: id, as: VolumeMount(volume: "late", path: "/late"))
+            try await cluster.start(id)
+            try await cluster.stop(id, suspends: true)
+            try await cluster.restore(backup)
+            try await cluster.start(id)
+            #expect(try await cluster.repositories.machines.get(id).status.volumes == [])
+            #expect(try cluster.boots(of: id) == 3 && cluster.read(cluster.a.layout.disk(id)) == "web")
+        }
+    }
+
     @Test("what a drain has moved is found, and the drained node need not return")
     func drained() async throws {
         try await AgentCluster.with { cluster in
