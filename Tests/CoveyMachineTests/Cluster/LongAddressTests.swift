@@ -94,7 +94,9 @@ struct LongAddressTests {
             try await cluster.form()
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
             for host in [cluster.b, c] { try await a.succeed("node", "cordon", host.name) }
-            let options = ["run", "-d", "--name", "web", "--ha", "--cluster-port", "\(address):8080:80"]
+            let options = [
+                "run", "-d", "--name", "web", "--ha", "--replicate", "2s", "--cluster-port", "\(address):8080:80",
+            ]
             try #require(try await a.run(options + Self.server).code == 0)
             for host in [cluster.b, c] { try await a.succeed("node", "uncordon", host.name) }
             func hasAddress(_ host: LocalCluster.Host) async throws -> Bool {
@@ -116,9 +118,7 @@ struct LongAddressTests {
             let client = LocalCluster.Host(cluster: cluster, name: "switch", address: "192.0.2.100")
             try await client.awaitResponses("\(address):8080", ["web"])
 
-            try await eventually("another node has the VM's image and kernel", within: .seconds(240)) {
-                try await c.machine("web").status.standby != nil
-            }
+            _ = try await c.awaitReplica(of: "web")
             let before = try await c.machine("web")
             try #require(try await cluster.script(["off", "a"]).code == 0)
             #expect(try await c.awaitRun(after: before).status.node != before.status.node)
