@@ -44,7 +44,14 @@ struct EtcdRecoveryTests {
                 _ = try await last.member().recover(from: nil, replaces: false)
             }
             #expect(early?.code == .conflict && early?.message.contains("is responding") == true, "\(early as Any)")
-            for host in hosts.dropLast() { try await host.lose() }
+            // The survivor loses power with a write in its database that its log does not show as committed yet.
+            await hosts[1].stop()
+            try await hosts[0].store.keep("t/last")
+            await hosts[0].stop()
+            try await eventually {
+                try readFile("\(last.folder.path)/data/member/snap/db").contains(Array("t/last".utf8))
+            }
+            for host in hosts.reversed() { try await host.lose() }
             let before = try #require(try last.folder.load())
             try await recover(last, from: nil, dyingAt: ["recovery.intended", "recovery.done"])
             let after = try #require(try last.folder.load())
@@ -62,7 +69,12 @@ struct EtcdRecoveryTests {
                 try await host.start()
                 try await host.votes()
             }
-            #expect(try await hosts[0].store.get("t/b") != nil)
+            for host in hosts {
+                let own = try await EtcdStore.reached(EtcdAddress(endpoints: [host.endpoint], tls: host.folder.tls))
+                #expect(try await own.list("t/").entries == last.store.list("t/").entries)
+                #expect(try await own.get("t/last") != nil)
+                await own.close()
+            }
             #expect(try await last.members().count { !$0.isLearner } == 3)
         }
     }

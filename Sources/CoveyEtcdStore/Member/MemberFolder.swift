@@ -117,7 +117,7 @@ package struct MemberFolder: Hashable, Sendable {
             "--peer-key-file", "pki/member.key", "--peer-trusted-ca-file", "pki/ca.pem", "--peer-client-cert-auth",
             "--client-crl-file", "pki/revoked.crl", "--peer-crl-file", "pki/revoked.crl",
             "--pre-vote", "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1h",
-            "--snapshot-count", "10000", "--quota-backend-bytes", "\(quota.bytes)",
+            "--snapshot-count", alone ? "1" : "10000", "--quota-backend-bytes", "\(quota.bytes)",
             "--logger", "zap", "--log-outputs", "stderr", "--log-level", "warn",
         ] + version.flags + (alone ? ["--force-new-cluster"] : [])
     }

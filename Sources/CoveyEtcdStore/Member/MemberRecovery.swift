@@ -232,6 +232,9 @@ extension EtcdMember {
     }
 
     /// Lets the member forget all others, once.
+    ///
+    /// etcd then cuts its log at the stored commit index, which may lag behind its database. A new member that replayed
+    /// this log would lack writes and diverge. A Raft snapshot makes new members copy the database instead.
     private func standAlone(_ record: MemberRecord) async throws {
         state.withLock { $0.record = record }
         try await spawn(alone: true)
@@ -241,6 +244,10 @@ extension EtcdMember {
             try await own.settle()
             guard try await own.members().count == 1 else {
                 throw CoveyError(.unavailable, "the etcd member still has peers")
+            }
+            let files = try await pool.run { [folder] in try listFolder("\(folder.data)/member/snap") }
+            guard files.contains(where: { $0.hasSuffix(".snap") }) else {
+                throw CoveyError(.unavailable, "the etcd member has taken no Raft snapshot")
             }
         }
         try await stop()
