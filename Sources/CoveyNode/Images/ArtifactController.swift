@@ -22,6 +22,7 @@ final class ArtifactController: Sendable {
     private let inventory: NodeInventory
     private let progress: ProgressBoard
     private let state = Mutex(State())
+    private var lost: LostArtifacts { LostArtifacts(node: node, repositories: repositories, local: local) }
 
     init(
         _ node: NodeContext, repositories: Repositories, images: any ImageLibrary,
@@ -112,26 +113,20 @@ final class ArtifactController: Sendable {
     private func reconcile(image id: ImageID, _ changed: @escaping @Sendable () -> Void) async throws -> Duration? {
         if let image = try await ifFound({ try await repositories.images.get(id) }) {
             try await consider(image, changed)
-            if image.status.state == .ready, image.status.node == nil, image.spec.isRepeatable {
-                return try await local.replaceLostCopy(of: .image(id))
-            }
-        } else {
-            await drop("\(id)") { try await inventory.remove(id) }
-            changed()
+            return try await lost.replace(image)
         }
+        await drop("\(id)") { try await inventory.remove(id) }
+        changed()
         return nil
     }
 
     private func reconcile(kernel id: KernelID, _ changed: @escaping @Sendable () -> Void) async throws -> Duration? {
         if let kernel = try await ifFound({ try await repositories.kernels.get(id) }) {
             try await consider(kernel, changed)
-            if kernel.status.state == .ready, kernel.status.node == nil, kernel.spec.isRepeatable {
-                return try await local.replaceLostCopy(of: .kernel(id))
-            }
-        } else {
-            await drop("\(id)") { try await inventory.remove(id) }
-            changed()
+            return try await lost.replace(kernel)
         }
+        await drop("\(id)") { try await inventory.remove(id) }
+        changed()
         return nil
     }
 

@@ -35,6 +35,8 @@ final class LocalArtifacts: Sendable {
         self.copies = copies
     }
 
+    var isInCluster: Bool { fetcher != nil }
+
     func imageConfiguration(of machine: VirtualMachine) async throws -> ImageConfiguration {
         guard let id = machine.spec.imageID else { return ImageConfiguration() }
         return try await repositories.images.get(id).status.configuration
@@ -85,19 +87,6 @@ final class LocalArtifacts: Sendable {
         }
     }
 
-    /// Fetches a repeatable image or kernel whose node was removed, so that this node can claim it. One node does this.
-    ///
-    /// - Returns: When to look again.
-    func replaceLostCopy(of artifact: ArtifactID) async throws -> Duration? {
-        guard fetcher != nil else { return nil }
-        guard try await repositories.nodes.present().min() == node.id else { return .seconds(60) }
-        do { _ = try await obtain(artifact) } catch let error as CoveyError where !error.isOutage {
-            // The copy has logged why its source failed.
-            return .seconds(600)
-        }
-        return .seconds(2)
-    }
-
     /// Whether this node looks after an image. One that nobody looks after is taken, where its content is here or still to
     /// come.
     func isMine(_ image: Image) async throws -> Bool {
@@ -119,7 +108,7 @@ final class LocalArtifacts: Sendable {
 
     /// An image that is ready, on this node; nil while it is being made here. Errors: ``ErrorCode/conflict`` where only
     /// another node has it.
-    private func local(_ image: Image) async throws -> StoredImage? {
+    func local(_ image: Image) async throws -> StoredImage? {
         let id = image.metadata.id
         if image.status.node == node.id || image.status.node == nil && fetcher == nil {
             return try await images.image(id)
@@ -140,7 +129,7 @@ final class LocalArtifacts: Sendable {
     }
 
     /// A kernel that is ready, on this node; as ``local(_:)-(Image)``.
-    private func local(_ kernel: Kernel) async throws -> StoredKernel? {
+    func local(_ kernel: Kernel) async throws -> StoredKernel? {
         let id = kernel.metadata.id
         if kernel.status.node == node.id || kernel.status.node == nil && fetcher == nil {
             return try await kernels.kernel(id)

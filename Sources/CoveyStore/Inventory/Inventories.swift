@@ -98,19 +98,30 @@ package struct Inventories: Sendable {
     ///
     /// - Parameter loss: Why it is unusable, if no copy is left.
     package func assign(_ kind: DataKind, _ id: String, to node: NodeID?, loss: CoveyError? = nil) async throws {
+        try await update(kind, id) { owner, state, error in
+            owner = node
+            if let loss, state == .ready { (state, error) = (.failed, loss) }
+        }
+    }
+
+    /// Records that a node has a new copy of a lost image or kernel, which is then ready again.
+    package func noteReplacement(of kind: DataKind, _ id: String, on node: NodeID) async throws {
+        try await update(kind, id) { owner, state, error in
+            if state == .failed || state == .ready && owner == nil { (owner, state, error) = (node, .ready, nil) }
+        }
+    }
+
+    private func update(
+        _ kind: DataKind, _ id: String,
+        _ change: @escaping @Sendable (inout NodeID?, inout ArtifactState, inout CoveyError?) -> Void
+    ) async throws {
         if kind == .image, let id = ImageID(id) {
             _ = try await ifFound {
-                try await Images(core).updateStatus(id) { status in
-                    status.node = node
-                    if let loss, status.state == .ready { (status.state, status.lastError) = (.failed, loss) }
-                }
+                try await Images(core).updateStatus(id) { change(&$0.node, &$0.state, &$0.lastError) }
             }
         } else if kind == .kernel, let id = KernelID(id) {
             _ = try await ifFound {
-                try await Kernels(core).updateStatus(id) { status in
-                    status.node = node
-                    if let loss, status.state == .ready { (status.state, status.lastError) = (.failed, loss) }
-                }
+                try await Kernels(core).updateStatus(id) { change(&$0.node, &$0.state, &$0.lastError) }
             }
         }
     }

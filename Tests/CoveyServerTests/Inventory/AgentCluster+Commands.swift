@@ -19,11 +19,13 @@ extension AgentCluster {
         return status.error
     }
 
-    /// An image that cannot be built again.
+    /// By default, an image that cannot be built again.
     @discardableResult
-    func addImage(_ name: String, on host: Host) async throws -> ImageID {
+    func addImage(_ name: String, on host: Host, from source: ImageSpec.Source = .debian(suite: "sid")) async throws
+        -> ImageID
+    {
         let made = try await repositories.images.create(
-            .standard, name: name, spec: ImageSpec(source: .debian(suite: "sid")), node: host.id, requestID: requestID)
+            .standard, name: name, spec: ImageSpec(source: source), node: host.id, requestID: requestID)
         try await finish(made.operation)
         try await host.awaitNote(.image, made.image.metadata.id)
         return made.image.metadata.id

@@ -15,6 +15,7 @@ struct DirectoryArtifacts: ImageLibrary, KernelLibrary, ArtifactFetcher {
     func build(_ id: ImageID, from source: ImageSpec.Source, progress: @escaping ProgressHandler) async throws
         -> StoredImage
     {
+        _ = try await base.build(id, from: source, progress: progress)
         try makeFolder(path(id))
         return try await image(id)
     }

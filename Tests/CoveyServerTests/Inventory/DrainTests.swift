@@ -105,6 +105,27 @@ struct DrainTests {
         }
     }
 
+    @Test("a lost image is failed while its source fails, and ready once any node has fetched it")
+    func sourceFails() async throws {
+        try await AgentCluster.with { cluster in
+            let (images, offline) = (cluster.repositories.images, CoveyError(.unavailable, "the source is offline"))
+            let id = try await cluster.addImage("only", on: cluster.c, from: .builtIn)
+            try await cluster.stop(cluster.c)
+            try removeTree(cluster.c.artifacts.path(id))
+            let last = try cluster.host(max(cluster.a.id, cluster.b.id))
+            try await cluster.stop(last)
+            for host in cluster.hosts where host !== last { host.simulated.fail("image", with: offline) }
+            try await cluster.removal(of: cluster.c, force: true).perform()
+            try await until { try await images.get(id).status.state == .failed }
+            #expect(try await images.get(id).status.lastError?.description.contains("the source is offline") == true)
+
+            try await cluster.start(last)
+            try await until { try await images.get(id).status.state == .ready }
+            let status = try await images.get(id).status
+            #expect(status.node == last.id && status.lastError == nil && fileExists(last.artifacts.path(id)))
+        }
+    }
+
     @Test("a copy on a silent node does not allow the removal of a working one")
     func silentHolder() async throws {
         try await AgentCluster.with { cluster in
