@@ -242,7 +242,8 @@ package struct Daemon: Sendable {
             let seconds = membership == nil ? Nodes.presence : settings.clusterTimeout
             loops.append {
                 try await repositories.nodes.stayPresent(
-                    identity.node, as: nodeName, for: seconds, clock: StoreClock(), lapsed: agent.node.noteLapse)
+                    identity.node, as: nodeName, for: seconds, isMember: membership != nil, clock: StoreClock(),
+                    lapsed: agent.node.noteLapse)
             }
         }
         // It stops before the presence, so that its hold is stored before the node falls silent.

@@ -77,7 +77,8 @@ struct SimulatedDaemon: Sendable {
                 group.addTask { try await server.serveTCP(node: (shelf, agent.receiver)) }
                 group.addTask {
                     try await nodes.stayPresent(
-                        id, as: node.name, for: Self.timeout, clock: storeClock, lapsed: agent.node.noteLapse)
+                        id, as: node.name, for: Self.timeout, isMember: true, clock: storeClock,
+                        lapsed: agent.node.noteLapse)
                 }
                 group.addTask {
                     try await heartbeat.run()

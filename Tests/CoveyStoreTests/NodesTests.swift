@@ -73,6 +73,16 @@ struct NodesTests {
         #expect(refused?.code == .conflict)
     }
 
+    @Test("a member that was removed while it was cut off is not present, and its daemon does not fail")
+    func removedMember() async throws {
+        let (nodes, clock) = (try await Fixture().repositories.nodes, ManualClock())
+        let sign = Task { try await nodes.stayPresent(node(1), as: "a", isMember: true, clock: StoreClock(clock)) }
+        await clock.waitForSleeper(until: .seconds(Nodes.presence) / 3)
+        #expect(try await nodes.present().isEmpty)
+        sign.cancel()
+        await #expect(throws: CancellationError.self) { try await sign.value }
+    }
+
     @Test("images, kernels and volumes are removed by the node that made them, whichever daemon is asked")
     func owners() async throws {
         let fixture = try await Fixture()

@@ -59,11 +59,13 @@ extension Nodes {
     ///
     /// - Parameters:
     ///   - seconds: How long it counts as present after each sign.
+    ///   - isMember: Whether it is a member of a cluster.
     ///   - clock: Measures the times between signs.
     ///   - lapsed: Is called when it finds that it has counted as silent.
-    /// - Throws: ``ErrorCode/conflict`` where the node's name has become another's.
+    /// - Throws: ``ErrorCode/conflict`` if it is no member, and its name has become another's.
     package func stayPresent(
-        _ node: NodeID, as name: String, for seconds: Int = Nodes.presence, clock: StoreClock, lapsed: () -> Void = {}
+        _ node: NodeID, as name: String, for seconds: Int = Nodes.presence, isMember: Bool = false, clock: StoreClock,
+        lapsed: () -> Void = {}
     ) async throws {
         var lease: Lease?
         while true {
@@ -79,6 +81,8 @@ extension Nodes {
                 continue
             } catch let error as CoveyError where error.code == .unavailable || error.code == .outcomeUnknown {
                 // The next sign is tried in a moment.
+            } catch let error as CoveyError where error.code == .conflict && isMember {
+                // It has been removed. Its heartbeat finds that too, and restarts the daemon as a standalone host.
             }
             do { try await clock.sleep(clock.elapsed() + .seconds(seconds) / 3) } catch {
                 // It ends in order: nobody has to wait for the lease.
