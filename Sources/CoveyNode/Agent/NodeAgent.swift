@@ -90,7 +90,7 @@ package final class NodeAgent: Sendable {
         }
         let change = StoreChange(inventory: services.inventory, disks: services.host.disks, supervisor: supervisor)
         try await node.overOutages { try await change.apply() }
-        if services.host.peers != nil { try await incoming.removeAbandoned() }
+        if services.host.peers != nil { try await incoming.open() }
         try await forgetFinishedRuns()
         try await taskOutputs.removeAbandoned(services)
         try await copyGuests.launcher.removeOrphans()

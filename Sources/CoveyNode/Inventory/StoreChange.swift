@@ -108,6 +108,8 @@ struct StoreChange {
         if try await inventory.place(of: entry) != .unknown {
             guard let status = try await readable(id)?.status, let owner = status.node, status.replica?.node != node.id
             else { return }
+            // The VM is moving here, and starts from this copy.
+            if owner == node.id, status.move?.hasCopy == true { return }
             let isMissing = status.conditions.contains { $0.type == Condition.diskMissing }
             guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }

@@ -14,6 +14,8 @@ final class IncomingMachines: MachineReceiver {
     private let recorder: InventoryRecorder
     private let incomingRun: @Sendable (MachineID) -> IncomingRun
     private let mayHaveLeftovers = Atomic(false)
+    private let isOpen = Atomic(false)
+    private let opened = Signal()
 
     init(_ services: NodeServices, transfers: TransferController?) {
         (self.transfers, recorder) = (transfers, services.recorder)
@@ -22,12 +24,14 @@ final class IncomingMachines: MachineReceiver {
     }
 
     func prepare(for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
+        try await waitUntilOpen()
         // A VM that has just left may return before its old files are gone.
         guard try await runs.list(node.id, of: machine).items.isEmpty else { return false }
         return try await copies.prepare(for: machine, restoring: run)
     }
 
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
+        try await waitUntilOpen()
         if let transfers, header.id.hasPrefix(TransferController.copyPrefix) {
             return try await transfers.receive(header, from: sender, next: next)
         }
@@ -36,6 +40,7 @@ final class IncomingMachines: MachineReceiver {
     }
 
     func takeOver(_ header: CopyHeader, from sender: NodeID, over link: LiveLink) async throws {
+        try await waitUntilOpen()
         let incoming = incomingRun(header.machine)
         try await link.keptAlive(node.clock) { [self] in
             try await copies.with(header.machine) { _ in
@@ -52,8 +57,22 @@ final class IncomingMachines: MachineReceiver {
         }
     }
 
+    /// Begins to accept data. What arrived during the agent's start would be taken for a leftover, and removed.
+    func open() async throws {
+        try await removeAbandoned()
+        isOpen.store(true, ordering: .releasing)
+        opened.notify()
+    }
+
+    private func waitUntilOpen() async throws {
+        if isOpen.load(ordering: .acquiring) { return }
+        try await opened.wait(.seconds(30), "starting the other node") { [self] () -> Void? in
+            isOpen.load(ordering: .acquiring) ? () : nil
+        }
+    }
+
     /// Removes the runs of live migrations that have not completed.
-    func removeAbandoned() async throws {
+    private func removeAbandoned() async throws {
         for run in try await runs.list(node.id).items where run.incomingSlot != nil {
             try await copies.with(run.machine) { _ in try await remove(incomingRun(run.machine)) }
         }

@@ -1,4 +1,5 @@
 import CoveyModel
+import CoveyStorage
 import CoveyStore
 import CoveySystem
 import CoveyTesting
@@ -239,6 +240,24 @@ struct RestoreTests {
             try await cluster.restore(backup, starting: [first, second])
             try await cluster.repositories.restores.excuse(cluster.a.id)
             try await until { try await second.agent.leaks().map(\.resource) == ["vm db"] }
+        }
+    }
+
+    @Test("a node accepts no copy before it has compared its data with the restored records")
+    func earlyCopy() async throws {
+        try await AgentCluster.with { cluster in
+            let id = try await cluster.addMachine("web", on: cluster.a)
+            try await cluster.restore(cluster.backup(), starting: [cluster.a, cluster.b])
+            let header = CopyHeader(machine: id, id: "early", base: nil, imageDigest: "")
+            async let received: Void = cluster.b.agent.receiver.receive(header, from: cluster.a.id) {
+                let isPending = try await cluster.repositories.restores.isPending()
+                #expect(!isPending)
+                return .end
+            }
+            try await until { try await cluster.repositories.restores.awaited()?.count == 1 }
+            try await cluster.start(cluster.c)
+            try await received
+            #expect(fileExists("\(cluster.b.layout.copies)/\(id)"))
         }
     }
 
