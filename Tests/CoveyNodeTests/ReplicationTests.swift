@@ -165,6 +165,31 @@ extension VirtualMachine {
         }
     }
 
+    @Test("the replica of a paused VM is still checked after a restart of the daemon")
+    func paused() async throws {
+        try await Pair.replicated { pair in
+            _ = try await pair.a.wait(#require(await pair.a.want(pair.id, .pauseMachine) { $0.wanted = .paused }))
+            try await pair.restartAgents()
+            try await pair.cordon(true)
+            try await pair.wait("the cordon is noticed") { !$0.isReplicated }
+            try await pair.cordon(false)
+            #expect(try await pair.wait("it is replicated") { $0.isReplicated }.status.phase == .paused)
+        }
+    }
+
+    @Test("a VM whose root disk has vanished keeps its replica through a stop and a migration")
+    func vanished() async throws {
+        try await Pair.replicated { pair in
+            try removeFile(pair.a.layout.disk(pair.id))
+            try await pair.a.want(pair.id, .stopMachine) { $0.wanted = .stopped }
+            try await pair.wait("the final round has ended") {
+                $0.hasFinalReplica || $0.status.condition(Condition.replicated)?.reason == ErrorCode.notFound.rawValue
+            }
+            #expect(try await pair.a.wait(pair.migrate(to: pair.b, .cold)).status.state == .failed)
+            #expect(fileExists("\(pair.copy)/root"))
+        }
+    }
+
     @Test("replication is turned on and off under a running VM")
     func change() async throws {
         try await Pair.with { pair in
@@ -181,6 +206,21 @@ extension VirtualMachine {
             try await set(.keep)
             try await pair.wait("it is not") { $0.status.replica == nil && !$0.isReplicated }
             try await pair.expectIntact(on: pair.a)
+        }
+    }
+
+    @Test("an HA VM without a replica is unprotected until another node has its image")
+    func standby() async throws {
+        try await Pair.with { spec in
+            (spec.volumes, spec.placement) = ([], Placement())
+            spec.placement?.onPartition = .stop
+        } _: { pair in
+            var machine = try await pair.wait("it is protected") {
+                $0.status.standby != nil && $0.whyUnprotected == nil
+            }
+            machine.status.standby = nil
+            machine.reviewReplica(isClosed: false, target: pair.b.node, error: nil, at: Rig.now())
+            #expect(machine.whyUnprotected == "no other node is prepared for it yet")
         }
     }
 

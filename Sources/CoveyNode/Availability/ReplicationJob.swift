@@ -83,7 +83,7 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
                 vm.post(Reconcile())
                 try await (run.vmm as? any BackupVMM)?.abortCapture()
             }
-            guard run.state.isServing, !run.state.isGoingDown, !run.state.isSaving, !machine.status.isKept,
+            guard hasBooted(run, machine), !run.state.isGoingDown, !run.state.isSaving, !machine.status.isKept,
                 !machine.spec.endsSuspended, machine.pendingFork == nil, machine.pendingMigration == nil
             else { return }
         } else if !staysDown(machine) || interval == nil || replicator.loans.isExclusive(vm.id) {
@@ -107,6 +107,15 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
             }
             if wasCheck { checkError = error } else { (base, roundError) = (nil, error) }
         }
+    }
+
+    /// An adopted guest that is paused, or whose agent is down, does not report that it serves. Its record decides.
+    private func hasBooted(_ run: ActiveRun, _ machine: VirtualMachine) -> Bool {
+        if run.state.isServing { return true }
+        let due = run.state.begunAt + Self.recheck
+        if vm.clock.uptime() >= due { return [.running, .paused].contains(machine.status.phase) }
+        vm.alarms.wake(by: due)
+        return false
     }
 
     /// Whether it has no run, and nothing is about to use its disks.
@@ -186,14 +195,15 @@ extension VirtualMachine {
     ///   - isClosed: Whether its last run has ended, and no other follows by itself.
     ///   - target: The node that should have the replica, if that is known.
     ///   - error: Why the last check or round failed.
-    fileprivate mutating func reviewReplica(isClosed: Bool, target: NodeID?, error: CoveyError?, at now: Timestamp) {
+    mutating func reviewReplica(isClosed: Bool, target: NodeID?, error: CoveyError?, at now: Timestamp) {
         if !spec.isHighlyAvailable { status.standby = nil }
         let replicates = spec.replicationInterval != nil
-        if spec.isHighlyAvailable, !replicates, !isClosed, let error {
-            let message = "no other node is prepared for it: \(error.message)"
+        if spec.isHighlyAvailable, !replicates, !isClosed, error != nil || status.standby == nil {
+            let message = "no other node is prepared for it" + (error.map { ": \($0.message)" } ?? " yet")
             status.conditions.set(
                 Condition(
-                    type: Condition.standby, state: .no, reason: error.code.rawValue, message: message, since: now))
+                    type: Condition.standby, state: .no, reason: error?.code.rawValue ?? "Preparing", message: message,
+                    since: now))
         } else {
             status.conditions.clear(Condition.standby)
         }

@@ -32,6 +32,7 @@ struct CopySource: Sendable {
     /// Sends all that a VM without a run has. Nothing else may use its disks meanwhile.
     func sendAll(of machine: VirtualMachine, for request: MigrationRequest) async throws {
         defer { progress.clear("\(vm.id)") }
+        if machine.replica != nil { try await requireRootDisk(of: machine) }
         try await sendFiles(of: machine, as: request.id, to: request.target) { name in
             !Self.localFiles.contains { name.hasPrefix($0) }
         } report: { done, total in
@@ -42,10 +43,20 @@ struct CopySource: Sendable {
 
     /// Sends what a replica has of a VM without a run. Returns the amount of data.
     func sendDisks(of machine: VirtualMachine, as id: String, to node: NodeID) async throws -> ByteCount {
+        try await requireRootDisk(of: machine)
         let key = name(of: vm.layout.hostKey(vm.id))
         return try await sendFiles(of: machine, as: id, to: node) {
             CopyName.files + $0 == key
         } report: { _, _ in
+        }
+    }
+
+    /// The replica of a VM that has lost its root disk is the last copy, and must not be replaced.
+    private func requireRootDisk(of machine: VirtualMachine) async throws {
+        let folder = vm.layout.folder(vm.id)
+        let names = try await vm.pool.run { fileExists(folder) ? try listFolder(folder) : [] }
+        if machine.needsExistingDisk, !names.contains(where: { $0.hasPrefix("root") }) {
+            throw CoveyError.dataMissing(.vm, machine.metadata.name)
         }
     }
 
