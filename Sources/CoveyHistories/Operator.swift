@@ -85,6 +85,10 @@ struct Operator {
             let files = HostFiles(of: me.fleet.hosts, in: me.fleet.directory)
             try me.ledger.checkCopies(me.records, files)
             try StatusCheck(fleet: me.fleet, records: me.records, hosts: me.hosts, files: files).run()
+            // No earlier: a fenced node is ready again a moment before its VMs have restarted or failed over.
+            for node in me.records.nodes where node.isReady && me.hosts[node.metadata.name]?.isHealthy == true {
+                me.ledger.crashed.remove(node.metadata.name)
+            }
         }
     }
 
@@ -115,9 +119,6 @@ struct Operator {
         guard hasQuorum, let new = try await read() else { return false }
         ledger.observe(new, after: records)
         records = new
-        for node in records.nodes where node.isReady && hosts[node.metadata.name]?.isHealthy == true {
-            ledger.crashed.remove(node.metadata.name)
-        }
         for machine in records.machines where machine.status.phase == .running {
             guard let host = records.host(machine.status.node), hosts[host]?.isServing == true,
                 let markers = try await fleet.markers(of: machine, on: host)

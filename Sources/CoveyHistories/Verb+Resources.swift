@@ -59,11 +59,11 @@ extension Verb {
             return try draw.covey(
                 "fork \(source.metadata.name) --name \(name) \(away)", .creates(name, copying: source.metadata.name))
         },
-        Verb("vm clone", 3, "VirtualMachines/Clone") { draw in
+        Verb("vm clone", 8, "VirtualMachines/Clone") { draw in
             let (source, name) = (try draw.machine(.stopped).metadata.name, try draw.newMachine())
             return try draw.covey("vm clone \(source) \(name)", .creates(name, copying: source))
         },
-        Verb("snapshot create", 3, "Snapshots/Create") { draw in
+        Verb("snapshot create", 5, "Snapshots/Create") { draw in
             try draw.require(draw.records.snapshots.count < 3)
             let (source, name) = (try draw.machine(.running, .stopped).metadata.name, draw.name("snap"))
             return try draw.covey("snapshot create \(source) \(name)", .creates(name, copying: source))
@@ -74,12 +74,14 @@ extension Verb {
             return try draw.covey(
                 "snapshot restore \(snapshot) --as \(name) \(away)", .creates(name, copying: snapshot))
         },
-        Verb("snapshot restore", 2) { draw in
+        Verb("snapshot restore", 20) { draw in
             let snapshot = try draw.snapshot()
+            try draw.require(
+                draw.records.machine(snapshot.spec.machine.name)?.status.phase == .stopped || draw.chance(5))
             let name = snapshot.metadata.name
             return try draw.covey("snapshot restore \(name)", .reverts(snapshot.spec.machine.name, to: name))
         },
-        Verb("snapshot rm", 1, "Snapshots/Delete") { draw in
+        Verb("snapshot rm", 2, "Snapshots/Delete") { draw in
             let name = try draw.snapshot().metadata.name
             return try draw.covey("snapshot rm \(name)", .deletes(name))
         },
@@ -102,8 +104,9 @@ extension Verb {
             return try draw.covey(
                 "volume detach \(try draw.pick(machine.spec.volumes).volume) \(machine.metadata.name)")
         },
-        Verb("volume resize", 4, "Volumes/Resize") { draw in
-            let volume = try draw.volume()
+        Verb("volume resize", 10, "Volumes/Resize") { draw in
+            let mayBeUnused = draw.chance(15)
+            let volume = try draw.volume { mayBeUnused || !$0.spec.attachments.isEmpty }
             let size = volume.spec.size.bytes >> 20 + Int64(draw.materials.diskMebibytes)
             return try draw.covey("volume resize \(volume.metadata.name) --size \(size)M")
         },
@@ -125,12 +128,12 @@ extension Verb {
             return try draw.covey(
                 "image register \(name) \(draw.materials.image)", .creates(name, copying: nil))
         },
-        Verb("image promote", 4, "Images/Promote") { draw in
+        Verb("image promote", 8, "Images/Promote") { draw in
             try draw.require(draw.records.images.count < 4)
             let (source, name) = (try draw.machine(.stopped).metadata.name, draw.name("img"))
             return try draw.covey("image promote \(source) \(name)", .creates(name, copying: source))
         },
-        Verb("image rm", 1, "Images/Delete") { draw in
+        Verb("image rm", 3, "Images/Delete") { draw in
             try draw.require(draw.records.images.count > 1)
             let name = try draw.image()
             return try draw.covey("image rm \(name)", .deletes(name))
@@ -140,7 +143,7 @@ extension Verb {
             let name = draw.name("kernel")
             return try draw.covey("kernel import \(draw.materials.kernel) --name \(name)", .creates(name, copying: nil))
         },
-        Verb("kernel rm", 1, "Kernels/Delete") { draw in
+        Verb("kernel rm", 3, "Kernels/Delete") { draw in
             let name = try draw.pick(draw.records.kernels.filter { !$0.spec.isDefault }.map(\.metadata.name).sorted())
             return try draw.covey("kernel rm \(name)", .deletes(name))
         },
