@@ -11,7 +11,7 @@ struct LongQuotaTests {
             try await cluster.form()
             let a = cluster.a
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
-            try await a.succeed("vm", "create", "--name", "seed", "--memory", "96M", "--disk", "256M", "busybox")
+            try await a.succeed("vm", "create", "--name", "seed", "--memory", "128M", "--disk", "256M", "busybox")
             try await a.succeed("quota", "set", "default", "--vms", "50")
             let outcomes = try await withThrowingTaskGroup(of: Outcome.self) { group in
                 for number in 0..<200 {
