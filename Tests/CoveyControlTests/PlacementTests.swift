@@ -84,6 +84,20 @@ private struct Fixture: Sendable {
         #expect(left == [])
     }
 
+    @Test("a queued VM whose volume is lost with its node does not stay queued")
+    func lostVolume() async throws {
+        let fixture = try await Fixture(nodes: 2)
+        let repositories = fixture.repositories
+        let volume = try await repositories.volumes.create(
+            .standard, name: "data", spec: VolumeSpec(size: .mebibytes(1)), node: nodeID(2), requestID: "data"
+        ).volume.metadata.id
+        try await repositories.volumes.updateStatus(volume) { $0.state = .ready }
+        try await fixture.create("db") { $0.volumes = [VolumeMount(volume: "data", volumeID: volume, path: "/data")] }
+        try await NodeRemoval(repositories.nodes.get(nodeID(2)), from: repositories, isLost: true).perform()
+        try await fixture.controller().pass()
+        #expect(try await fixture.status("db").node == nodeID(1))
+    }
+
     @Test("a tenant's VMs per node are limited, and a raised limit places the rest")
     func quota() async throws {
         let fixture = try await Fixture(nodes: 2)

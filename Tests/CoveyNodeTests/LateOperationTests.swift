@@ -34,4 +34,21 @@ import Testing
             #expect(try await rig.wait(removal.operation).status.state == .succeeded)
         }
     }
+
+    @Test("all removals of an image that were requested while its node was down end")
+    func repeated() async throws {
+        try await Rig.with { rig in
+            let images = rig.repositories.images
+            let id = try await images.create(
+                .standard, name: "old", spec: ImageSpec(source: .builtIn), node: rig.node, requestID: "old"
+            ).image.metadata.id
+            try await images.updateStatus(id) { $0.state = .ready }
+            var removals: [Operation] = []
+            for request in ["1", "2", "3"] {
+                removals.append(try await images.requestRemoval(id, node: rig.node, requestID: request).operation)
+            }
+            try rig.start()
+            for removal in removals { #expect(try await rig.wait(removal).status.state == .succeeded) }
+        }
+    }
 }

@@ -306,26 +306,26 @@ final class ArtifactController: Sendable {
         }
     }
 
-    /// Ends what was asked for on a target. The store is asked where the watch has not brought it yet: the record of
-    /// the work and that of the wish come by two watches.
+    /// Finishes all operations of some kinds on a target, also those that the watch has not delivered yet.
     private func settle(
         _ id: String, _ kinds: Set<OperationKind>, _ final: OperationState, _ error: CoveyError?
     ) async {
-        let delivered = state.withLock { state -> Operation? in
-            guard let operation = state.operations[id], kinds.contains(operation.spec.kind) else { return nil }
-            return state.operations.removeValue(forKey: id)
+        state.withLock {
+            if $0.operations[id].map({ kinds.contains($0.spec.kind) }) == true { $0.operations[id] = nil }
         }
         do {
-            var operations = delivered.map { [$0] } ?? []
-            if operations.isEmpty {
-                operations = try await repositories.operations.list().items.filter {
-                    $0.spec.targetID == id && kinds.contains($0.spec.kind) && !$0.status.state.isFinal
-                }
-            }
-            for operation in operations {
-                try await repositories.operations.updateStatus(operation.metadata.id) { status in
-                    status.state = final
-                    status.error = error
+            try await node.overOutages {
+                for operation in try await repositories.operations.list().items
+                where operation.spec.targetID == id && kinds.contains(operation.spec.kind)
+                    && !operation.status.state.isFinal
+                {
+                    do {
+                        try await repositories.operations.updateStatus(operation.metadata.id) {
+                            ($0.state, $0.error) = (final, error)
+                        }
+                    } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+                        // It has finished already.
+                    }
                 }
             }
         } catch {

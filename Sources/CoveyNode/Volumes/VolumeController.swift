@@ -85,7 +85,9 @@ final class VolumeController: Sendable {
             } else {
                 try await settle(id, upTo: volume.metadata.generation) { $0 == .deleteVolume ? nil : (.succeeded, nil) }
             }
-        case .failed, .deleting: break
+        case .failed:
+            try await settle(id, upTo: .max) { $0 == .deleteVolume ? nil : (.failed, volume.status.lastError) }
+        case .deleting: break
         }
     }
 

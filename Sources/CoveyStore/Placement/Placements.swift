@@ -49,7 +49,10 @@ package struct Placements: Sendable {
             (demand.requirements.architecture, demand.imageOwner) = (image.spec.architecture, image.status.node)
         }
         for mount in spec.volumes {
-            guard let id = mount.volumeID, let node = try await Volumes(core).get(id).status.node else { continue }
+            // A VM whose volume was lost with its node is placed anywhere, and its start reports that.
+            guard let id = mount.volumeID,
+                let node = try await ifFound({ try await Volumes(core).get(id) })?.status.node
+            else { continue }
             demand.pins[node] = "volume \(mount.volume) is on another node"
         }
         if let node = spec.placement?.nodeID {

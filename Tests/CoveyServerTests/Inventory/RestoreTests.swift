@@ -127,7 +127,12 @@ struct RestoreTests {
             #expect(try await restored.volumes.get(volume).status.state == .failed)
             #expect(try await restored.snapshots.get(snapshot).status.state == .failed)
             #expect(try await restored.images.get(image).status.state == .failed)
-            #expect(try await restored.kernels.get(kernel).status.state == .failed)
+            // The kernel has a source, from which it is fetched again.
+            try await until { try await restored.kernels.get(kernel).status.state == .ready }
+            let owner = try cluster.host(try await restored.kernels.get(kernel).status.node)
+            #expect(fileExists(owner.artifacts.path(kernel)))
+            let growth = try await restored.volumes.requestGrowth(volume, to: .mebibytes(1), node: b.id, requestID: "6")
+            #expect(try await cluster.finish(growth.operation, expecting: .failed)?.code == .notFound)
             try await cluster.stop(id)
             let error = try await cluster.request(id, .startMachine, expecting: .failed) { $0.wantStart(cold: true) }
             #expect(error?.description.contains("no node has the current root disk of vm web") == true)
