@@ -190,6 +190,20 @@ extension VirtualMachine {
         }
     }
 
+    @Test("the replica of a VM whose starts keep failing is still checked")
+    func failing() async throws {
+        try await Pair.replicated { pair in
+            _ = try await pair.a.repositories.machines.updateSpec(pair.id) { $0.restart = .always }
+            // It would move to the other node after a few starts.
+            await pair.b.kill()
+            pair.a.host.fail("disk", with: CoveyError(.failure, "broken"))
+            for process in pair.a.host.living(pair.id) { pair.a.host.terminate(process.plan.processName) }
+            try await pair.wait("a start has failed") { $0.status.lastEnd == .startFailed }
+            try await pair.cordon(true)
+            try await pair.wait("the cordon is noticed") { $0.whyUnprotected?.contains("cordoned") == true }
+        }
+    }
+
     @Test("replication is turned on and off under a running VM")
     func change() async throws {
         try await Pair.with { pair in

@@ -76,22 +76,19 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         if vm.slot.takeNodesChanged() { checkDue = .zero }
         let machine = try await record(stored)
         guard machine.spec.isHighlyAvailable, !machine.spec.deleting, activity == nil else { return }
-        let interval = machine.spec.replicationInterval
-        if let run = vm.run {
-            if mayHaveOldCapture, interval != nil {
-                mayHaveOldCapture = false
-                vm.post(Reconcile())
-                try await (run.vmm as? any BackupVMM)?.abortCapture()
-            }
-            guard hasBooted(run, machine), !run.state.isGoingDown, !run.state.isSaving, !machine.status.isKept,
-                !machine.spec.endsSuspended, machine.pendingFork == nil, machine.pendingMigration == nil
-            else { return }
-        } else if !staysDown(machine) || interval == nil || replicator.loans.isExclusive(vm.id) {
+        if let run = vm.run, mayHaveOldCapture, machine.spec.replicationInterval != nil {
+            mayHaveOldCapture = false
+            vm.post(Reconcile())
+            try await (run.vmm as? any BackupVMM)?.abortCapture()
+        }
+        // A replica is checked even while it cannot be updated, as between failed starts.
+        let canSend = canSend(machine)
+        guard canSend || machine.replica != nil && machine.pendingMigration == nil && machine.spec.hold == nil else {
             return
         }
         guard vm.clock.uptime() < checkDue else { return check(machine) }
         vm.alarms.wake(by: checkDue)
-        if let target, isRoundDue(machine, to: target) { startRound(machine, to: target) }
+        if canSend, let target, isRoundDue(machine, to: target) { startRound(machine, to: target) }
     }
 
     func finish(_ result: Result<Replicator.Step, CoveyError>) {
@@ -107,6 +104,14 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
             }
             if wasCheck { checkError = error } else { (base, roundError) = (nil, error) }
         }
+    }
+
+    private func canSend(_ machine: VirtualMachine) -> Bool {
+        guard let run = vm.run else {
+            return staysDown(machine) && machine.spec.replicationInterval != nil && !replicator.loans.isExclusive(vm.id)
+        }
+        return hasBooted(run, machine) && !run.state.isGoingDown && !run.state.isSaving && !machine.status.isKept
+            && !machine.spec.endsSuspended && machine.pendingFork == nil && machine.pendingMigration == nil
     }
 
     /// An adopted guest that is paused, or whose agent is down, does not report that it serves. Its record decides.
