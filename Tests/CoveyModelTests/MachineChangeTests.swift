@@ -93,6 +93,15 @@ private let ids = IdentifierSource(time: { Timestamp(milliseconds: 1) })
         #expect(fields.last == FieldChange(field: "startAtBoot", from: "false", to: "true"))
     }
 
+    @Test("making a VM highly available lists no other placement option")
+    func availability() throws {
+        let old = Self.machine(.running)
+        var new = old
+        new.spec.placement = Placement()
+        new.spec.placement?.onPartition = .stop
+        #expect(MachineChangePlan(from: old, to: new, live: []).fields.map(\.field) == ["onPartition"])
+    }
+
     @Test("what a run has already needs no start")
     func takenBack() throws {
         var machine = Self.machine(.running)

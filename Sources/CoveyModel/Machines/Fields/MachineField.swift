@@ -75,7 +75,10 @@ package struct MachineField: Sendable {
         }
         let change: FieldChange
         switch diff {
-        case .value: change = FieldChange(field: key.name, from: shown(read(old)), to: shown(read(new)))
+        case .value:
+            // An empty list and an unset one are the same.
+            if [old, new].allSatisfy({ read($0) ?? .list([]) == .list([]) }) { return nil }
+            change = FieldChange(field: key.name, from: shown(read(old)), to: shown(read(new)))
         case .text(let name, let text): change = FieldChange(field: name, from: text(old.spec), to: text(new.spec))
         case .elsewhere: return nil
         }
