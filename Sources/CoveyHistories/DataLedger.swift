@@ -18,6 +18,7 @@ struct DataLedger {
 
     private var resources: [String: Resource] = [:]
     private var backedUp: Set<String> = []
+    private var backupTime: Timestamp?
     /// The hosts that may have been fenced since they were last seen healthy.
     var crashed: Set<String> = []
 
@@ -49,12 +50,17 @@ struct DataLedger {
         if isAcknowledged { resources[disk]?.contents.settle(on: marker, at: now) }
     }
 
-    mutating func noteBackup(of records: Records) {
+    mutating func noteBackup(of records: Records, at time: Timestamp) {
+        backupTime = time
         let unused = records.machines.filter { $0.status.runGeneration == 0 }.map(\.metadata.name)
         backedUp = Set(resources.filter { $0.value.id != nil && !$0.value.isReleased }.keys).subtracting(unused)
     }
 
     mutating func noteRestore() {
+        // A node that missed a deletion may have an older disk, but none from before the backup.
+        for name in backedUp where resources[name]?.isReleased == true {
+            resources[name]?.contents.admitReplica(takenAt: backupTime)
+        }
         for (name, resource) in resources where !backedUp.contains(name) {
             if resource.isReleased { abandon(name) }
             resources[name]?.mayLackRecord = true

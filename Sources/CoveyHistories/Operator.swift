@@ -62,9 +62,10 @@ struct Operator {
         case .backUp:
             guard hosts[host]?.isServing == true, hasQuorum else { return nil }
             try removeFile(backup)
+            let start = fleet.now
             let reply = try await fleet.covey(["cluster", "backup", backup], on: host)
             backupMembers = reply.code == 0 ? records.members : nil
-            ledger.noteBackup(of: records)
+            ledger.noteBackup(of: records, at: start)
             return reply
         case .restore:
             guard canRestore, records.members.contains(host) else { return nil }

@@ -52,7 +52,7 @@ extension Verb {
             let machine = try draw.machine()
             let (target, mode) = (try draw.target(for: machine), try draw.pick(modes))
             let victim = draw.chance(70) ? target : draw.records.host(machine.status.node) ?? target
-            let delay = try draw.pick(Array(1...40))
+            let delay = try draw.pick(Array(1...160))
             return try draw.step(
                 .interrupt(vm: machine.metadata.name, to: target, mode: mode, victim: victim, delay: delay))
         },

@@ -28,7 +28,7 @@ final class RealFleet: Fleet {
     init(_ cluster: LocalCluster) async throws {
         self.cluster = cluster
         try await runScript(
-            #"mkdir -p "$1/bin"; cd "$1/bin"; cp /bin/busybox .; for name in sh cat dd head tr; do ln -s busybox $name; done"#,
+            #"mkdir -p "$1/bin"; cd "$1/bin"; cp /bin/busybox .; for name in sh cat dd head tr awk fsfreeze; do ln -s busybox $name; done"#,
             materials.image)
         try await cluster.form()
     }
@@ -108,7 +108,7 @@ final class RealFleet: Fleet {
     func doom(_ host: String, delay: Int) {
         doomed.withLock { doomed in
             doomed = Task { [cluster] in
-                try await Task.sleep(for: .milliseconds(100 * delay))
+                try await Task.sleep(for: .milliseconds(25 * delay))
                 try await cluster.script(["off", host])
             }
         }
@@ -150,8 +150,16 @@ final class RealFleet: Fleet {
     }
 
     func write(_ marker: String, to serial: String, of machine: VirtualMachine, on host: String) async throws -> Bool {
-        let write = "printf %s \(marker) | dd of=$device bs=32 conv=sync,fsync,notrunc; echo written"
+        // The marker shares a block with the superblock. A freeze empties the journal, whose replay would overwrite it.
+        let write = """
+            printf %s \(marker) | dd of=$device bs=32 conv=sync,fsync,notrunc
+            for path in $(awk -v device=$device '$1 == device { print $2 }' /proc/mounts); do
+                fsfreeze --freeze $path; fsfreeze --unfreeze $path
+            done
+            echo written
+            """
         let outcome = try await eachDisk("if [ $serial = \(serial) ]; then \(write); fi", of: machine, on: host)
+        print("\(now) write \(marker) in \(machine.metadata.name): \(outcome.lines.joined()), exit \(outcome.code)")
         return outcome.code == 0 && outcome.lines == ["written"]
     }
 
