@@ -158,7 +158,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
                 return try await replicator.sendFinal(machine, to: target)
             }
         }
-        let replicates = machine.spec.replicationInterval != nil
+        // Copying the image may take long, and gets a round of its own, which holds up no snapshot or migration.
+        let replicates = machine.spec.replicationInterval != nil && machine.status.standby == target
         (activity, lastRound) = (.round(run: run.generation), vm.clock.uptime())
         capturing.isActive.store(replicates, ordering: .releasing)
         launch(in: run) { [vm, replicator, capturing, last = base == machine.replica ? base : nil] in
