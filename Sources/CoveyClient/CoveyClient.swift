@@ -59,7 +59,8 @@ package struct CoveyClient: Sendable {
     ) async throws -> Result {
         let config = Transport.Config.defaults { config in
             config.connection.flushCoalescing = nil
-            config.connection.keepalive = .init(time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: false)
+            // Without allowWithoutCalls, the transport stops its pings for good when the first call has ended.
+            config.connection.keepalive = .init(time: .seconds(30), timeout: .seconds(20), allowWithoutCalls: true)
             config.http2.maxFrameSize = 1 << 20
             config.backoff.initial = .milliseconds(50)
             config.backoff.max = .seconds(1)

@@ -54,7 +54,8 @@ extension HTTP2ClientTransport.Posix {
             config.http2.targetWindowSize = 8 << 20
             config.http2.maxFrameSize = 1 << 20
             config.connection.flushCoalescing = nil
-            config.connection.keepalive = .init(time: .seconds(15), timeout: .seconds(10), allowWithoutCalls: false)
+            // Without allowWithoutCalls, the transport stops its pings for good when the first call has ended.
+            config.connection.keepalive = .init(time: .seconds(15), timeout: .seconds(20), allowWithoutCalls: true)
         }
         let target: any ResolvableTarget =
             switch IPAddress(host) {

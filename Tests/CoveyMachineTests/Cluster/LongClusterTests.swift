@@ -31,6 +31,22 @@ struct LongClusterTests {
         }
     }
 
+    @Test("a stream from a node that stops responding ends, also on a connection that has been used before")
+    func silentPeer() async throws {
+        try await LocalCluster.with { cluster in
+            try await cluster.form()
+            let (a, c) = (cluster.a, cluster.c)
+            try await c.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await c.succeed("vm", "create", "--name", "far", "--node", "c", "busybox")
+            try await a.succeed("exec", "far", "true")
+            async let waiting = a.run("exec", "far", "sh", "-c", "touch /begun; sleep 999")
+            try await eventually("the command runs") { try await c.run("exec", "far", "ls", "/begun").code == 0 }
+            try c.signal(SIGSTOP)
+            let outcome = try await waiting
+            #expect(outcome.code == 125 && outcome.error.contains("node c"), "\(outcome)")
+        }
+    }
+
     @Test("200 concurrent creates through three nodes fill them, and the rest wait")
     func capacity() async throws {
         try await LocalCluster.with { cluster in
