@@ -55,7 +55,8 @@ extension HTTP2ClientTransport.Posix {
             config.http2.maxFrameSize = 1 << 20
             config.connection.flushCoalescing = nil
             // Without allowWithoutCalls, the transport stops its pings for good when the first call has ended.
-            config.connection.keepalive = .init(time: .seconds(15), timeout: .seconds(20), allowWithoutCalls: true)
+            // Each ping restarts the timeout, which must therefore be shorter than the interval.
+            config.connection.keepalive = .init(time: .seconds(25), timeout: .seconds(20), allowWithoutCalls: true)
         }
         let target: any ResolvableTarget =
             switch IPAddress(host) {
