@@ -146,7 +146,11 @@ final class ArtifactController: Sendable {
                 try await repositories.images.updateStatus(id) { $0.state = .building }
                 let allowance = try await repositories.tenants.storageAllowance(of: image.metadata.tenant)
                 let stored = try await StorageAllowance.$current.withValue(allowance) {
-                    try await builder.makeImage(image, progress)
+                    // A restored record may predate the end of its build. A second build that failed would delete it.
+                    if try await images.imagePaths()[id] != nil, let built = try? await images.image(id) {
+                        return built
+                    }
+                    return try await builder.makeImage(image, progress)
                 }
                 try await repositories.images.updateStatus(id) { status in
                     status.state = .ready

@@ -248,6 +248,19 @@ struct RestoreTests {
         }
     }
 
+    @Test("an image that was unfinished at the time of the backup is kept, although it cannot be built again")
+    func unfinishedImage() async throws {
+        try await AgentCluster.with { cluster in
+            let id = try await cluster.addImage("gold", on: cluster.b)
+            try await cluster.stop(cluster.b)
+            try await cluster.repositories.images.updateStatus(id) { $0.state = .pending }
+            cluster.b.simulated.fail("image", with: CoveyError(.conflict, "its source is gone"))
+            try await cluster.restore(cluster.backup())
+            try await until { try await cluster.repositories.images.get(id).status.state == .ready }
+            #expect(fileExists(cluster.b.artifacts.path(id)))
+        }
+    }
+
     @Test("a node accepts no copy before it has compared its data with the restored records")
     func earlyCopy() async throws {
         try await AgentCluster.with { cluster in
