@@ -73,6 +73,7 @@ struct EtcdRecoveryTests {
                 let own = try await EtcdStore.reached(EtcdAddress(endpoints: [host.endpoint], tls: host.folder.tls))
                 #expect(try await own.list("t/").entries == last.store.list("t/").entries)
                 #expect(try await own.get("t/last") != nil)
+                #expect(try await own.get("t/b") != nil)
                 await own.close()
             }
             #expect(try await last.members().count { !$0.isLearner } == 3)
