@@ -125,6 +125,8 @@ final class VolumeController: Sendable {
                 return try await library.create(
                     id, size: volume.spec.size, format: volume.spec.format, label: volume.metadata.name)
             }
+            // A restored record may predate the end of the copy. A second copy that failed would delete it.
+            if let copied = try await ifFound({ try await library.volume(id) }) { return copied }
             gate.enter(source)
             defer { gate.leave(source) }
             try await self.checkUnused(source)

@@ -261,6 +261,26 @@ struct RestoreTests {
         }
     }
 
+    @Test("a copy of a volume that was unfinished at the time of the backup is kept, although its source is gone")
+    func unfinishedVolume() async throws {
+        try await AgentCluster.with { cluster in
+            let (b, volumes) = (cluster.b, cluster.repositories.volumes)
+            let source = try await cluster.addVolume("data", on: b)
+            var spec = VolumeSpec(size: .kibibytes(256))
+            spec.source = source
+            let made = try await volumes.create(.standard, name: "copy", spec: spec, node: b.id, requestID: "copy")
+            let id = made.volume.metadata.id
+            try await cluster.finish(made.operation)
+            try cluster.write("later", to: b.path(id))
+            try await cluster.stop(b)
+            try await volumes.updateStatus(id) { $0.state = .pending }
+            try await volumes.remove(source)
+            try await cluster.restore(cluster.backup())
+            try await until { try await cluster.repositories.volumes.get(id).status.state == .ready }
+            #expect(try cluster.read(b.path(id)) == "later")
+        }
+    }
+
     @Test("a node accepts no copy before it has compared its data with the restored records")
     func earlyCopy() async throws {
         try await AgentCluster.with { cluster in
