@@ -47,6 +47,8 @@ package struct DataItem: Hashable, Codable, Sendable {
     package var size: ByteCount?
     /// Set for a VM.
     package var machine: Machine?
+    /// The status with which a snapshot became ready.
+    package var snapshot: SnapshotStatus?
 
     /// An item of the first generation.
     package init(_ kind: DataKind, id: String) { (self.kind, self.id) = (kind, id) }

@@ -67,8 +67,10 @@ final class ArtifactBuilder: Sendable {
 
     /// Imports a kernel from its source.
     func importKernel(_ kernel: Kernel, _ progress: @escaping ProgressHandler) async throws -> StoredKernel {
-        let source = try await kernelSource(kernel, progress)
-        return try await kernels.importKernel(kernel.metadata.id, from: source, progress: progress)
+        let id = kernel.metadata.id
+        // A restored record may predate the end of its import, and its source may be gone.
+        if try await kernels.kernelPaths()[id] != nil, let imported = try? await kernels.kernel(id) { return imported }
+        return try await kernels.importKernel(id, from: kernelSource(kernel, progress), progress: progress)
     }
 
     /// What a kernel is imported from; an entry of a catalog is fetched first, a bundle's image awaited.

@@ -6,6 +6,7 @@ extension DataItem {
     /// Describes data by its files and its note. Blocks.
     init(_ entry: NodeInventory.Entry, on node: NodeContext) throws {
         self.init(entry.kind, id: entry.id)
+        if entry.kind == .snapshot { snapshot = node.notes.read(.snapshot, entry.id).snapshot?.status }
         guard entry.kind == .vm || entry.kind == .volume, let id = MachineID(entry.id) else { return }
         let note = node.notes.read(entry.kind, entry.id)
         (generation, newest) = (note.generation, note.newest)

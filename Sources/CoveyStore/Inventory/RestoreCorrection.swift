@@ -34,14 +34,7 @@ struct RestoreCorrection {
             let user = machines.first { $0.metadata.id == volume.spec.attachments.first?.machine }
             try await correct(volume.metadata.id, usedOn: user?.status.node)
         }
-        for snapshot in try await Snapshots(core).list().items {
-            try await change(snapshot.metadata.id) { loaded, _ in
-                let name = loaded.record.name
-                var status = loaded.status
-                locate(.snapshot, loaded.record.id, name, &status.node, &status.state, &status.lastError)
-                return status
-            }
-        }
+        for snapshot in try await Snapshots(core).list().items { try await correct(snapshot) }
         for image in try await Images(core).list().items {
             try await change(image.metadata.id) { loaded, _ in
                 var status = loaded.status
@@ -93,6 +86,26 @@ struct RestoreCorrection {
             node = holder
         } else if state == .ready, reported.contains(owner) {
             (state, error) = (.failed, .dataMissing(kind, name))
+        }
+    }
+
+    /// A snapshot that was completed after the backup must be neither taken again nor abandoned.
+    private func correct(_ snapshot: Snapshot) async throws {
+        let id = snapshot.metadata.id
+        let completed = copies(.snapshot, id).compactMap(\.item.snapshot).first
+        try await change(id) { loaded, _ in
+            var status = loaded.status
+            if status.state.isAwaited, let completed { status = completed }
+            locate(.snapshot, id, loaded.record.name, &status.node, &status.state, &status.lastError)
+            return status
+        }
+        guard completed != nil else { return }
+        try await change(snapshot.spec.machine.machine) { loaded, _ in
+            var status = loaded.status
+            guard loaded.resource.pendingFork?.template == id.template else { return status }
+            (status.forked, status.forking, status.lastSnapshot) = (ForkOutcome(template: id.template), nil, id)
+            if status.suspended?.template == id.template { status.suspended = nil }
+            return status
         }
     }
 

@@ -261,6 +261,45 @@ struct RestoreTests {
         }
     }
 
+    @Test("a snapshot that was unfinished at the time of the backup keeps its contents", arguments: [false, true])
+    func unfinishedSnapshot(stopsAfterwards: Bool) async throws {
+        try await AgentCluster.with { cluster in
+            let (b, id) = (cluster.b, try await cluster.addMachine("web", on: cluster.b))
+            try await cluster.stop(b)
+            let made = try await cluster.repositories.snapshots.create(
+                of: id, name: "warm", drivers: [.qemu], requestID: "warm")
+            let (backup, snapshot) = (try await cluster.backup(), made.snapshot.metadata.id)
+            try await cluster.start(b)
+            try await cluster.finish(made.operation)
+            try await b.awaitNote(.snapshot, snapshot)
+            let taken = try await cluster.repositories.snapshots.get(snapshot).status
+            try cluster.write("later", to: b.layout.disk(id))
+            if stopsAfterwards { try await cluster.stop(id) }
+
+            try await cluster.restore(backup)
+            try await cluster.finish(made.operation)
+            #expect(try await cluster.repositories.snapshots.get(snapshot).status == taken)
+            let layers = try readText("\(b.layout.snapshotDisk(snapshot.template)).layers").split(separator: "\n")
+            #expect(try layers.map { try cluster.read("\($0).raw") } == ["web"])
+        }
+    }
+
+    @Test("a kernel that was unfinished at the time of the backup is kept, although its source is gone")
+    func unfinishedKernel() async throws {
+        try await AgentCluster.with { cluster in
+            try await cluster.stop(cluster.b)
+            let spec = KernelSpec(
+                source: "\(KernelSpec.imagePrefix)\(AgentCluster.ids.next(Image.self))", isDefault: false)
+            let made = try await cluster.repositories.kernels.create(
+                .standard, name: "bundled", spec: spec, node: cluster.b.id, requestID: "bundled")
+            let path = cluster.b.artifacts.path(made.kernel.metadata.id)
+            try makeFolder(path)
+            try await cluster.restore(cluster.backup())
+            try await cluster.finish(made.operation)
+            #expect(fileExists(path))
+        }
+    }
+
     @Test("a copy of a volume that was unfinished at the time of the backup is kept, although its source is gone")
     func unfinishedVolume() async throws {
         try await AgentCluster.with { cluster in
