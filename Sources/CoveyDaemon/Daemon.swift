@@ -190,6 +190,7 @@ package struct Daemon: Sendable {
                 try Examination.beforeStart(
                     .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
             })
+        machineHost.settings.defaultMachine = defaultMachine(hasNetwork: await networking.host.facts().available)
         machineHost.reserve = paths.reserve
         machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
         machineHost.settings.address = membership?.address
@@ -374,6 +375,13 @@ package struct Daemon: Sendable {
         node.accelerator = settings.accelerator
         node.certificates = certificates
         return node
+    }
+
+    private func defaultMachine(hasNetwork: Bool) -> MachineSpec {
+        var spec = MachineSpec(image: "")
+        (spec.cpus, spec.memory) = (settings.defaultCPUs, settings.defaultMemory)
+        if hasNetwork { spec.networks = [NetworkAttachment(network: Networks.defaultName)] }
+        return spec
     }
 
     /// What machines trust beside their image's authorities. Errors: the file cannot be read, or holds none.

@@ -10,16 +10,35 @@ package enum BootTemplateProtocol {
     /// Agents that do not know the argument never print it.
     package static let ready = "boot template: waiting for the host"
 
-    /// The line that resumes a guest: the time, and a seed that no other VM gets.
-    package static func line(clock: Timestamp, seed: [UInt8]) -> [UInt8] {
-        Array("\(clock.milliseconds) \(seed.hexadecimal)\n".utf8)
-    }
+    /// What a restored guest is told.
+    package struct Resume: Hashable, Sendable {
+        /// The host's time.
+        package let clock: Timestamp
+        /// The hexadecimal digits of a seed that no other VM gets.
+        package let seed: [UInt8]
+        /// How many disks the host has plugged into PCI slots.
+        package let pluggedDisks: Int
+        /// Whether the VM maps the template, so that the host cannot take freed pages back.
+        package let sharesMemory: Bool
 
-    /// The seed is returned as its digits, which hold all of its entropy. Nil unless there are enough of them.
-    package static func parse(_ line: [UInt8]) -> (clock: Timestamp, seed: [UInt8])? {
-        let words = line.split { $0 <= UInt8(ascii: " ") }
-        guard words.count == 2, let time = Int64(String(decoding: words[0], as: UTF8.self)), words[1].count >= 64
-        else { return nil }
-        return (Timestamp(milliseconds: time), Array(words[1]))
+        /// - Parameter seed: At least 32 random bytes.
+        package init(clock: Timestamp, seed: [UInt8], pluggedDisks: Int, sharesMemory: Bool) {
+            (self.clock, self.seed) = (clock, Array(seed.hexadecimal.utf8))
+            (self.pluggedDisks, self.sharesMemory) = (pluggedDisks, sharesMemory)
+        }
+
+        /// Nil if the line is incomplete or its seed too short.
+        package init?(line: [UInt8]) {
+            let words = line.split { $0 <= UInt8(ascii: " ") }
+            let numbers = words.prefix(3).compactMap { Int64(String(decoding: $0, as: UTF8.self)) }
+            guard words.count == 4, numbers.count == 3, words[3].count >= 64 else { return nil }
+            (clock, seed) = (Timestamp(milliseconds: numbers[0]), Array(words[3]))
+            (pluggedDisks, sharesMemory) = (Int(numbers[1]), numbers[2] != 0)
+        }
+
+        /// The bytes on the console.
+        package var line: [UInt8] {
+            Array("\(clock.milliseconds) \(pluggedDisks) \(sharesMemory ? 1 : 0) ".utf8) + seed + [10]
+        }
     }
 }

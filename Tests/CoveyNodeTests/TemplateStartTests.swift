@@ -11,7 +11,7 @@ import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct TemplateStartTests {
     /// The simulated driver with boot templates, whose guests can hang.
-    private final class Driver: BootTemplateVMMDriver {
+    private final class Driver: BootTemplateVMMDriver, SharingVMMDriver {
         struct Script {
             var hangsColdBoots = false
             var hangsTemplateStarts = false
@@ -32,6 +32,12 @@ import Testing
         func accelerator(_ wanted: Accelerator) async throws -> Accelerator { try await base.accelerator(wanted) }
         func adopt(_ handle: MachineHandle) async throws -> any RunningVMM { try await base.adopt(handle) }
         func destroy(_ handle: MachineHandle) async throws { try await base.destroy(handle) }
+
+        func makeTemplate(of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor) async throws
+            -> SharedDescriptor?
+        {
+            try await base.makeTemplate(of: state, memory: memory, devices: devices)
+        }
 
         func launch(_ plan: LaunchPlan) async throws -> any RunningVMM {
             let vmm = try await base.launch(plan)
@@ -54,11 +60,13 @@ import Testing
         let driver: Driver
         let time = ManualTime()
 
-        init(_ rig: Rig) throws {
+        init(_ rig: Rig, preparing memory: ByteCount? = nil, memoryLeft: ByteCount? = nil) throws {
             (self.rig, driver) = (rig, Driver(rig.host))
             var settings = NodeSettings()
             (settings.bootTemplates, settings.readyLimit) = (1, .seconds(86400))
-            try rig.start(settings: settings, clock: time.node, drivers: [driver])
+            settings.defaultMachine = memory.map { MachineSpec(image: "", memory: $0) }
+            settings.defaultMachine?.networks = [NetworkAttachment(network: "net")]
+            try rig.start(settings: settings, clock: time.node, drivers: [driver], memoryLeft: memoryLeft)
         }
 
         func tick(_ what: String, until holds: @escaping @Sendable () async throws -> Bool) async throws {
@@ -69,8 +77,8 @@ import Testing
         }
 
         /// Creates a VM, and returns its status when it is ready.
-        func start(_ name: String) async throws -> MachineStatus {
-            let (machine, operation) = try await rig.create(name)
+        func start(_ name: String, memory: ByteCount = .mebibytes(256)) async throws -> MachineStatus {
+            let (machine, operation) = try await rig.create(name) { $0.memory = memory }
             try await tick("\(name) is ready") {
                 try await rig.repositories.operations.get(operation.metadata.id).status.state == .succeeded
             }
@@ -82,9 +90,13 @@ import Testing
             let count = Atomic(0)
             try await tick("a template is built") {
                 if driver.builds < builds { _ = try await start("v\(count.add(1, ordering: .relaxed).newValue)") }
-                let directory = rig.layout.bootTemplates
-                return try fileExists(directory) && !listFolder(directory).isEmpty
+                return hasTemplate
             }
+        }
+
+        var hasTemplate: Bool {
+            let directory = rig.layout.bootTemplates
+            return ((try? listFolder(directory)) ?? []).contains { fileExists("\(directory)/\($0)/template.json") }
         }
     }
 
@@ -101,6 +113,35 @@ import Testing
             #expect(!status.timeline.contains { $0.stage == "template" })
             #expect(!rig.host.processes.values.contains { $0.frozen })
             #expect(try await bench.start("next").runGeneration == 1)
+        }
+    }
+
+    @Test(
+        "the next daemon uses a prepared template; a VM maps it unless it is large or memory is short",
+        arguments: [(256, 8192, true), (1024, 8192, true), (1025, 8192, false), (256, 300, false)]
+            as [(Int64, Int64, Bool)])
+    func prepared(memory: Int64, left: Int64, shares: Bool) async throws {
+        try await Rig.with { rig in
+            let first = try Bench(rig, preparing: .mebibytes(memory))
+            try await first.tick("a template is built") { first.hasTemplate && rig.host.processes.isEmpty }
+            await rig.kill()
+            let second = try Bench(rig, preparing: .mebibytes(memory), memoryLeft: .mebibytes(left))
+            let status = try await second.start("web", memory: .mebibytes(memory))
+            #expect(status.timeline.contains { $0.stage == "template" } && second.driver.builds == 0)
+            #expect(rig.host.processes.values.map(\.sharesMemory) == [shares])
+        }
+    }
+
+    @Test(
+        "a template is removed after a reboot of the host, and when its kernel has changed", arguments: [true, false])
+    func stale(reboots: Bool) async throws {
+        try await Rig.with { rig in
+            let first = try Bench(rig, preparing: .mebibytes(256))
+            try await first.tick("a template is built") { first.hasTemplate && rig.host.processes.isEmpty }
+            await rig.kill()
+            if reboots { rig.host.reboot() } else { try writeFileAtomically("\(rig.folder)/tools", [1]) }
+            let second = try Bench(rig)
+            try await rig.eventually("it is gone") { !second.hasTemplate }
         }
     }
 

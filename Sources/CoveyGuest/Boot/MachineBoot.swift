@@ -28,12 +28,13 @@ package struct MachineBoot {
         openConsole()
         loadModules("/covey/modules")
         // What stands on PCI shows once that has its drivers.
-        if PluggedDisks.arePresent { loadModules(PluggedDisks.moduleList) }
+        if KernelArguments.own.isTemplate || !PluggedDisks.paths.isEmpty { loadModules(PluggedDisks.moduleList) }
         let devices = virtioDevices()
         if devices[.network] != nil { loadModules("/covey/network") }
         if devices[.vsock] != nil { loadModules("/covey/vsock") }
+        var pluggedDisks: Int?
         if KernelArguments.own.isTemplate {
-            do throws(SystemError) { try TemplateBoot.awaitRestore() } catch {
+            do throws(SystemError) { pluggedDisks = try TemplateBoot.awaitRestore() } catch {
                 agentLog("\(error)")
                 boot.problem = CoveyError(
                     .failure, "the guest could not leave its boot template: \(error)", remedy: "start it with --cold")
@@ -44,6 +45,11 @@ package struct MachineBoot {
         boot.timings.modulesLoaded = .nanoseconds(covey_since_boot())
         do throws(SystemError) {
             try mountRoot()
+            // Only now, because their slots take 120 ms to power up. A mount reports a disk that is missing.
+            if let pluggedDisks {
+                attempt { () throws(SystemError) in try TemplateBoot.bindPluggedDisks(pluggedDisks) }
+            }
+            MachineDisks.nameDevices()
             boot.timings.rootMounted = .nanoseconds(covey_since_boot())
         } catch {
             agentLog("\(error)")
@@ -149,7 +155,6 @@ package struct MachineBoot {
         }
         attempt { () throws(SystemError) in try PluggedDisks.keep(drivers) }
         attempt { () throws(SystemError) in try mountTools() }
-        MachineDisks.nameDevices()
         StandardDevices.create()
     }
 
@@ -194,7 +199,7 @@ package struct MachineBoot {
     }
 
     /// Looks until something is there. Errors: `ENODEV` when it has not come in time.
-    private static func awaitThing(_ what: String, _ look: () -> String?) throws(SystemError) -> String {
+    static func awaitThing(_ what: String, _ look: () -> String?) throws(SystemError) -> String {
         let end = ContinuousClock.now + patience
         var pause: UInt32 = 500
         while true {

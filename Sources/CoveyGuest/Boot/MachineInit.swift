@@ -170,7 +170,10 @@ package final class MachineInit: MachineDuties {
         isNews = false
         self.sharesMemory = sharesMemory
         // Nobody who waits for the machine to go on is to wait for this.
-        loop.after(.seconds(1)) { [weak self] in self?.tellFreeMemory() }
+        loop.after(.seconds(1)) { [weak self] in
+            if self?.sharesMemory == false { TemplateBoot.restoreBalloon() }
+            self?.tellFreeMemory()
+        }
     }
 
     /// Has the kernel tell what is free where the host can take it. Looks again, since a driver that is being loaded or

@@ -8,43 +8,82 @@ internal import Glibc
 enum TemplateBoot {
     /// Releasing a device here, rather than at its own driver, makes the next probe reset it and read all of it again.
     private static let transport = "/sys/bus/platform/drivers/virtio-mmio"
+    private static let bus = "/sys/bus/virtio"
 
     /// Returns in a VM that was restored from the template, once it has its own entropy, clock, disks and interfaces.
-    static func awaitRestore() throws(SystemError) {
-        let devices = try placeholders()
-        for device in devices { try tell("unbind", device) }
-        guard let (clock, seed) = BootTemplateProtocol.parse(try readLine()) else {
+    /// The result is for ``bindPluggedDisks(_:)``.
+    static func awaitRestore() throws(SystemError) -> Int {
+        let (devices, balloons) = (try transports(of: [.disk, .network]), try transports(of: [.balloon]))
+        guard !devices.isEmpty else { throw SystemError("find", "virtio-mmio disks", errno: ENODEV) }
+        for device in devices + balloons { try write(device, to: "\(transport)/unbind") }
+        // Disks are named in the order of their probes, and hot-plugged ones appear at any time.
+        try write("0", to: "\(bus)/drivers_autoprobe")
+        guard let resume = BootTemplateProtocol.Resume(line: try readLine()) else {
             throw SystemError("read", "the host's seed", errno: EPROTO)
         }
         // Each call takes 64 bytes.
-        for start in stride(from: 0, to: seed.count, by: 64) {
-            let part = Array(seed[start...])
+        for start in stride(from: 0, to: resume.seed.count, by: 64) {
+            let part = Array(resume.seed[start...])
             try check("reseed") { covey_reseed(part, part.count) }
         }
-        try check("clock_settime") { covey_set_clock(clock.milliseconds) }
-        for device in devices { try tell("bind", device) }
+        try check("clock_settime") { covey_set_clock(resume.clock.milliseconds) }
+        // The VMM would log an error for each page range that is reported in a shared template.
+        for device in devices + (resume.sharesMemory ? [] : balloons) {
+            try write(device, to: "\(transport)/bind")
+            _ = probe(below: "\(transport)/\(device)")
+        }
+        return resume.pluggedDisks
     }
 
-    /// The transports of the disks and interfaces, in the order in which the kernel found and so named them.
-    private static func placeholders() throws(SystemError) -> [String] {
+    /// Binds the PCI disks in the order of their slots, so that they get the same names as at a boot.
+    static func bindPluggedDisks(_ count: Int) throws(SystemError) {
+        defer { attempt { () throws(SystemError) in try write("1", to: "\(bus)/drivers_autoprobe") } }
+        var found: [String] = []
+        for index in 0..<count {
+            _ = try MachineBoot.awaitThing("\(count) disks on PCI") {
+                if found.count < count { found = PluggedDisks.paths }
+                return found.count < count ? nil : probe(below: found[index])
+            }
+        }
+    }
+
+    /// Gives a transport's virtio device its driver. Returns the device's name, or nil if it has none yet.
+    private static func probe(below path: String) -> String? {
+        guard let device = (try? listFolder(path))?.first(where: { $0.utf8.starts(with: "virtio".utf8) }) else {
+            return nil
+        }
+        try? write(device, to: "\(bus)/drivers_probe")
+        return fileExists("\(path)/\(device)/driver") ? device : nil
+    }
+
+    /// Gives the guest its balloon device back, once its memory is its own. Idempotent.
+    static func restoreBalloon() {
+        guard KernelArguments.own.isTemplate, MachineBoot.virtioDevice(.balloon) == nil else { return }
+        // The ACPI id of virtio-mmio.
+        for name in (try? listFolder("/sys/bus/platform/devices")) ?? []
+        where name.utf8.starts(with: "LNRO0005".utf8) && !fileExists("\(transport)/\(name)") {
+            attempt { () throws(SystemError) in try write(name, to: "\(transport)/bind") }
+        }
+    }
+
+    /// The transports of some kinds of device, in the order in which the kernel found and so named them.
+    private static func transports(of kinds: [MachineBoot.Device?]) throws(SystemError) -> [String] {
         var found: [(index: Int, transport: String)] = []
         for name in try listFolder(transport) {
             for device in (try? listFolder("\(transport)/\(name)")) ?? [] where device.utf8.starts(with: "virtio".utf8)
             {
                 let kind = MachineBoot.Device(
                     rawValue: (try? readText("\(transport)/\(name)/\(device)/device"))?.trimmed ?? "")
-                guard kind == .network || kind == .disk, let index = Int(Substring(device.utf8.dropFirst(6)))
-                else { continue }
+                guard kinds.contains(kind), let index = Int(Substring(device.utf8.dropFirst(6))) else { continue }
                 found.append((index, name))
             }
         }
-        guard !found.isEmpty else { throw SystemError("find", "virtio-mmio disks", errno: ENODEV) }
         return found.sorted { $0.index < $1.index }.map(\.transport)
     }
 
-    private static func tell(_ action: String, _ device: String) throws(SystemError) {
-        let file = try openFile("\(transport)/\(action)", .writeOnly)
-        try writeAll(file.raw, Array(device.utf8))
+    private static func write(_ text: String, to path: String) throws(SystemError) {
+        let file = try openFile(path, .writeOnly)
+        try writeAll(file.raw, Array(text.utf8))
     }
 
     /// Without echo, which would put the seed into the console's log.

@@ -15,9 +15,11 @@ enum PluggedDisks {
     /// Source: Virtual I/O Device specification, 4.1.2.
     private static let virtio = "0x1af4"
 
-    /// Whether the machine began with such a disk.
-    static var arePresent: Bool {
-        ((try? listFolder(devices)) ?? []).contains { (try? readText("\(devices)/\($0)/vendor"))?.trimmed == virtio }
+    /// The disks' PCI devices in sysfs, in the order of their slots.
+    static var paths: [String] {
+        ((try? listFolder(devices)) ?? []).map { "\(devices)/\($0)" }.filter {
+            (try? readText("\($0)/vendor"))?.trimmed == virtio
+        }.sorted()
     }
 
     /// The drivers' modules, where the machine has places for such disks and nothing has loaded them yet.

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 
@@ -45,5 +46,13 @@ struct Drivers: Sendable {
                 lines.first { $0.hasPrefix(name) }?.split(separator: ":", maxSplits: 1).last.map { String($0) }
             }.joined()
         }
+    }
+}
+
+extension VMMDriver {
+    /// The number of hot-plug slots that a VM with this kernel gets.
+    func slots(with kernel: StoredKernel) -> Int {
+        let hasPCI = kernel.drivers?.contains { $0.name == "virtio_pci" && $0.presence != .missing }
+        return hasPCI == true ? (self as? any PluggingVMMDriver)?.mostSlots ?? 0 : 0
     }
 }

@@ -160,6 +160,8 @@ package struct NodeSettings: Hashable, Sendable {
     package var kernelArguments: [String] = []
     /// How many boot templates are kept.
     package var bootTemplates = 0
+    /// The VM whose boot template is built for each default kernel; nil builds templates only on demand.
+    package var defaultMachine: MachineSpec?
 
     /// The defaults.
     package init() {}

@@ -82,6 +82,7 @@ package final class NodeAgent: Sendable {
 
     /// Works until the task is cancelled. Errors: the store cannot be read at all.
     package func run() async throws {
+        await services.bootTemplates.open()
         try await node.pool.run { [layout = node.layout] in
             for (path, mode) in layout.folders { try makeFolder(path, mode: mode) }
             for name in try listFolder(layout.machines) where name.hasPrefix(NodeLayout.leftPrefix) {
@@ -114,7 +115,8 @@ package final class NodeAgent: Sendable {
             }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
-            group.addTask { try await self.services.bootTemplates.run() }
+            group.addTask { await self.services.bootTemplates.run() }
+            group.addTask { try await self.services.defaultTemplates.run() }
             group.addTask { try await self.taskOutputs.run() }
             group.addTask { try await self.networks.run() }
             group.addTask { try await self.watchOperations(after: unfinished) }

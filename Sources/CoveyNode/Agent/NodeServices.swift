@@ -16,6 +16,7 @@ final class NodeServices: Sendable {
     let layers: DiskLayers
     let templates: Templates
     let bootTemplates: BootTemplates
+    let defaultTemplates: DefaultTemplates
     let snapshotFiles: SnapshotFiles
     let cloner: DiskCloner
     let spool: UploadSpool
@@ -48,10 +49,15 @@ final class NodeServices: Sendable {
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)
-        bootTemplates = BootTemplates(node, drivers: drivers, supervisor: host.supervisor)
+        let memories = SharedMemories(node, drivers: drivers)
+        bootTemplates = BootTemplates(
+            node, builder: BootTemplateBuilder(node: node, drivers: drivers, supervisor: host.supervisor),
+            restorer: BootTemplateRestorer(node, memories: memories, memoryLeft: host.memoryLeft))
+        defaultTemplates = DefaultTemplates(
+            node: node, records: repositories.kernels, kernels: host.kernels, drivers: drivers, templates: bootTemplates
+        )
         snapshotFiles = SnapshotFiles(
-            node, records: repositories.snapshots, disks: host.disks, layers: layers,
-            memories: SnapshotMemories(node, drivers: drivers))
+            node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories)
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
         spool = UploadSpool(
             node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)

@@ -4,13 +4,6 @@ internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
 
-/// A saved guest whose kernel and agent are up, and which has not yet used a disk or the network.
-struct BootTemplate: Hashable, Sendable {
-    let path: String
-    let file: FileVersion
-    let vmmVersion: String
-}
-
 /// Boots and saves the guest of a boot template, one at a time.
 struct BootTemplateBuilder: Sendable {
     /// A kernel's own memory grows with the VM's, and a tenant may bring any kernel.
@@ -20,12 +13,12 @@ struct BootTemplateBuilder: Sendable {
     let drivers: Drivers
     let supervisor: any ProcessSupervisor
 
-    /// Leaves nothing behind but, on success, the file. Errors: ``ErrorCode/deadline`` if the boot exceeds `limit`.
-    func build(_ key: BootTemplateKey, at path: String, within limit: Duration) async throws -> BootTemplate {
-        let undo = UndoList()
+    /// Leaves nothing behind but, on success, the template. Errors: ``ErrorCode/deadline`` if the boot exceeds `limit`.
+    func build(_ key: BootTemplateKey, within limit: Duration) async throws -> BootTemplate {
+        let (undo, id) = (UndoList(), TemplateID(high: .random(in: 0 ... .max), low: .random(in: 0 ... .max)))
         let result: Result<BootTemplate, any Error>
-        do { result = .success(try await build(key, path, limit, undo)) } catch {
-            undo.add { try await node.pool.run { try removeFile(path) } }
+        do { result = .success(try await build(key, id, limit, undo)) } catch {
+            undo.add { try await node.pool.run { try removeTree(directory(id)) } }
             result = .failure(error)
         }
         // In a task of its own, awaited here, since this one may have been cancelled.
@@ -47,10 +40,11 @@ struct BootTemplateBuilder: Sendable {
         try await node.pool.run { try removeTree(node.layout.runFolder(BootTemplateKey.builder, 0)) }
     }
 
-    private func build(_ key: BootTemplateKey, _ path: String, _ limit: Duration, _ undo: UndoList) async throws
+    private func build(_ key: BootTemplateKey, _ id: TemplateID, _ limit: Duration, _ undo: UndoList) async throws
         -> BootTemplate
     {
-        let (plan, driver) = (key.plan, try drivers.named(key.driver))
+        let (plan, driver) = (key.plan(on: node), try drivers.named(key.driver))
+        let path = KeptMemory(folder: directory(id)).state
         undo.add { try await removeGuest() }
         try await node.pool.run {
             try makeFolder(parentFolder(path))
@@ -69,8 +63,13 @@ struct BootTemplateBuilder: Sendable {
         guard version.size <= Self.largest.bytes else {
             throw CoveyError(.exhausted, "the booted kernel takes more than \(Self.largest)")
         }
-        return BootTemplate(path: path, file: version, vmmVersion: vmm.handle.vmmVersion)
+        let template = BootTemplate(
+            id: id, key: key, directory: directory(id), file: version, vmmVersion: vmm.handle.vmmVersion)
+        try await node.pool.run { try template.publish() }
+        return template
     }
+
+    private func directory(_ id: TemplateID) -> String { "\(node.layout.bootTemplates)/\(id)" }
 
     private func awaitReady(_ log: String, within limit: Duration) async throws {
         let end = node.clock.uptime() + limit

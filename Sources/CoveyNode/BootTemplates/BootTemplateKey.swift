@@ -5,43 +5,64 @@ internal import CoveyVMM
 internal import Glibc
 
 /// What VMs must have in common to start from one boot template.
-struct BootTemplateKey: Hashable, Sendable {
+struct BootTemplateKey: Hashable, Codable, Sendable {
     /// Names the host objects of the one guest that a node boots for its templates.
     static let builder = MachineID(high: 0, low: 0)
 
     /// Its VMs share the secrets that the kernel made while it booted.
     let tenant: String
     let driver: DriverName
-    /// How the template's guest is launched.
-    let plan: LaunchPlan
-    /// The initramfs holds the agent.
+    private let accelerator: Accelerator
+    private let cpus, disks, interfaces, slots: Int
+    private let memory, memoryPadding: ByteCount
+    private let hasBalloon, isNested: Bool
+    private let kernel, initramfs, tools: String
+    private let kernelArguments: [String]
+    /// Templates are not synced to disk, so none may outlive the host's boot.
+    private let bootID: String
     private let files: [FileVersion]
 
-    /// Nil for a VM that cannot use a template: its volumes are on PCI, or it has shared directories. Blocks.
-    init?(_ own: LaunchPlan, of tenant: String, driver: DriverName, on node: NodeContext) throws {
-        guard own.disks.allSatisfy({ $0.slot == nil }), own.shares.isEmpty,
-            let tools = own.disks.first(where: \.readOnly)?.path
-        else {
-            return nil
-        }
-        let (id, folder) = (Self.builder, node.layout.runFolder(Self.builder, 0))
+    /// Nil for a VM with shared directories. Disks in hot-plug slots do not count. Blocks.
+    init?(_ plan: LaunchPlan, of tenant: String, driver: DriverName, on node: NodeContext) throws {
+        guard plan.shares.isEmpty, let tools = plan.disks.first(where: \.readOnly)?.path else { return nil }
+        (self.tenant, self.driver, accelerator, bootID) = (tenant, driver, plan.accelerator, node.bootID)
+        (cpus, interfaces, slots) = (plan.cpus, plan.interfaces.count, plan.slots)
+        disks = plan.disks.count { $0.slot == nil }
+        (memory, memoryPadding) = (plan.memory, plan.memoryPadding)
+        (hasBalloon, isNested) = (plan.givesMemoryBack, plan.nestedVirtualization)
+        (kernel, initramfs, self.tools, kernelArguments) = (plan.kernel, plan.initramfs, tools, plan.kernelArguments)
+        files = try Self.versions(plan.kernel, plan.initramfs)
+    }
+
+    /// Whether a VM can still have this key. Blocks.
+    func isCurrent(on node: NodeContext) -> Bool {
+        bootID == node.bootID && files == (try? Self.versions(kernel, initramfs))
+    }
+
+    /// How the template's guest is launched.
+    func plan(on node: NodeContext) -> LaunchPlan {
+        let directory = node.layout.runFolder(Self.builder, 0)
         var plan = LaunchPlan(
-            machine: id, name: "boot-template", instance: own.instance, runGeneration: 0, accelerator: own.accelerator,
-            cpus: own.cpus, memory: own.memory, kernel: own.kernel, initramfs: own.initramfs,
-            kernelArguments: own.kernelArguments + [BootTemplateProtocol.kernelArgument],
-            disks: own.disks.map { _ in DiskPlan(path: tools, format: .raw, readOnly: true, serial: "unused") },
-            interfaces: own.interfaces.map { _ in .unplugged }, runFolder: folder,
-            memoryFile: node.layout.memoryFile(id, 0), consoleLog: "\(folder)/console.log",
-            user: node.instance.bootTemplateUser, slots: own.slots)
-        (plan.givesMemoryBack, plan.memoryPadding) = (own.givesMemoryBack, own.memoryPadding)
-        plan.nestedVirtualization = own.nestedVirtualization
-        (self.tenant, self.driver, self.plan) = (tenant, driver, plan)
-        files = try [own.kernel, own.initramfs].map { try FileVersion($0) }
+            machine: Self.builder, name: "boot-template", instance: node.instance, runGeneration: 0,
+            accelerator: accelerator, cpus: cpus, memory: memory, kernel: kernel, initramfs: initramfs,
+            kernelArguments: kernelArguments + [BootTemplateProtocol.kernelArgument],
+            disks: Array(
+                repeating: DiskPlan(path: tools, format: .raw, readOnly: true, serial: "unused"), count: disks),
+            interfaces: Array(repeating: .unplugged, count: interfaces), runFolder: directory,
+            memoryFile: node.layout.memoryFile(Self.builder, 0), consoleLog: "\(directory)/console.log",
+            user: node.instance.bootTemplateUser, slots: slots)
+        (plan.givesMemoryBack, plan.memoryPadding, plan.nestedVirtualization) = (hasBalloon, memoryPadding, isNested)
+        return plan
+    }
+
+    /// The initramfs holds the guest agent, and the daemon's binary decides the VMM's devices.
+    private static func versions(_ kernel: String, _ initramfs: String) throws -> [FileVersion] {
+        try [kernel, initramfs, "/proc/self/exe"].map { try FileVersion($0) }
     }
 }
 
 /// Changes when a file is written to or replaced.
-struct FileVersion: Hashable, Sendable {
+struct FileVersion: Hashable, Codable, Sendable {
     let size: Int
     private let stamps: [Int]
 

@@ -20,15 +20,18 @@ final class TemplateStart: ReconcileHook, PoststopHook {
     }
 
     /// Launches a VMM with its CPUs stopped.
-    func launch(_ launch: Launch, on driver: any VMMDriver) async throws -> (vmm: any RunningVMM, isFromTemplate: Bool)
-    {
+    func launch(_ launch: Launch, on driver: any VMMDriver) async throws -> LaunchedVMM {
         unproven = nil
         guard launch.restored == nil, !launch.machine.spec.startsCold else {
-            return (try await driver.launch(launch.plan), false)
+            var launched = LaunchedVMM(vmm: try await driver.launch(launch.plan))
+            if let id = launch.restored?.template, let memory = launch.restored?.memory {
+                launched.shared = (id, memory)
+            }
+            return launched
         }
-        let (vmm, template) = try await templates.launch(launch.plan, of: launch.machine.metadata.tenant, on: driver)
-        unproven = template
-        return (vmm, template != nil)
+        let launched = try await templates.launch(launch.plan, of: launch.machine.metadata.tenant, on: driver)
+        unproven = launched.bootTemplate
+        return launched
     }
 
     func poststop(_ handle: MachineHandle) { templates.noteBooted(vm.id) }

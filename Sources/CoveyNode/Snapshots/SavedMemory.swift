@@ -114,8 +114,12 @@ struct SavedMemory: Sendable {
             try await drivers.checkRestorable(record)
             let (had, has) = (record.spec.networks.count, machine.spec.networks.count)
             guard had == has else { throw CoveyError(.conflict, "the snapshot has \(had) networks, the VM has \(has)") }
+            let size = record.spec.memory.bytes + (record.shape?.memoryPadding(under: record.accelerator).bytes ?? 0)
             // A VM that is restored in place has no other VM to share with.
-            if !machine.isItsOwnOrigin, let memory = try await snapshots.memories.shared(template, source, record) {
+            if !machine.isItsOwnOrigin,
+                let memory = try await snapshots.memories.load(
+                    template, source, size: ByteCount(size), driver: record.driver, verify: { _ = try source.read($0) })
+            {
                 return KeptRun(source, record, memory, state: source.devices, template: template)
             }
             let verified = try await vm.pool.run { try source.read($0) }

@@ -9,13 +9,13 @@ final class SnapshotFiles: Sendable {
     private let records: Snapshots
     private let disks: any MachineDiskStore
     private let layers: DiskLayers
-    let memories: SnapshotMemories
+    let memories: SharedMemories
     /// Snapshots that are being imported.
     let imports = Turns<SnapshotID>()
 
     init(
         _ node: NodeContext, records: Snapshots, disks: any MachineDiskStore, layers: DiskLayers,
-        memories: SnapshotMemories
+        memories: SharedMemories
     ) {
         self.node = node
         self.records = records

@@ -36,7 +36,7 @@ struct BootTemplateTests {
     @Test("VMs from one template share no random numbers, ids or keys, and have their own disk and the right time")
     func distinct() async throws {
         let host = try await TestHost.current()
-        try await miss(host) { try await create(host, "first") }
+        try await eventually("the default template is built unasked", within: .seconds(180)) { try built(host) == 1 }
         let script =
             "cat /proc/sys/kernel/random/boot_id; od -An -N16 -tx1 /dev/urandom; hostname; date +%s; "
             + "grep -c . /sys/block/vda/size; df -m / | awk 'NR == 2 { print $2 }'; ls /mine; touch /mine"
@@ -63,8 +63,8 @@ struct BootTemplateTests {
         #expect(try await create(host, "source"))
         #expect(try await host.succeed("logs", "--console", "source").text.firstMatch(of: /[0-9a-f]{32}/) == nil)
         try await host.succeed("exec", "source", "sh", "-c", "echo kept > /run/mark")
-        try await host.succeed("snapshot", "create", "source", "saved")
         try await host.succeed("fork", "source", "--name", "forked")
+        try await host.succeed("snapshot", "create", "source", "saved")
         try await host.succeed("snapshot", "restore", "saved", "--as", "restored")
         try await host.succeed("vm", "suspend", "source")
         try await host.succeed("vm", "resume", "source")
@@ -75,17 +75,55 @@ struct BootTemplateTests {
         try await host.succeed("snapshot", "rm", "saved")
     }
 
-    @Test("--cold, a volume and a damaged template boot the kernel, and the template is built again")
+    @Test("VMs share the template's memory, can fill their own, and return freed pages once it is their own")
+    func sharing() async throws {
+        let host = try await TestHost.current()
+        func template(of name: String) async throws -> Substring? {
+            try await host.succeed("vm", "stats", name, "-o", "json").text.firstMatch(of: /"template": "(.+)"/)?.1
+        }
+        for name in ["full", "idle"] { #expect(try await create(host, name)) }
+        let shared = try #require(try await template(of: "full"))
+        #expect(try await template(of: "idle") == shared)
+        let fill = "mkdir /f && mount -t tmpfs -o size=100% f /f && dd if=/dev/zero of=/f/all bs=1M count=140"
+        try await host.succeed("exec", "full", "sh", "-c", fill, limit: .seconds(180))
+
+        let reports = "ls -d /sys/bus/virtio/drivers/virtio_balloon/virtio*"
+        #expect(try await host.guest("idle", "modprobe virtio_balloon; \(reports)").code != 0)
+        try await host.succeed("vm", "suspend", "idle")
+        try await host.succeed("vm", "resume", "idle")
+        #expect(try await template(of: "idle") == nil)
+        try await eventually("it reports free pages") { try await host.guest("idle", reports).code == 0 }
+        try await host.succeed("vm", "rm", "-f", "full", "idle")
+    }
+
+    @Test("volumes have the names of a cold boot, and survive a suspend, a detach and an attach")
+    func volumes() async throws {
+        let host = try await TestHost.current()
+        for name in ["a", "b", "c"] { try await host.succeed("volume", "create", name, "--size", "64M") }
+        #expect(try await create(host, "db", "--volume", "a:/a", "--volume", "b:/b", "--volume", "c:/c:ro"))
+        let names = "grep ' /[abc] ' /proc/mounts | cut -c 1-19 | sort; ls /dev/disk/by-id"
+        let plugged = try await host.guest("db", names).text
+        #expect(plugged.hasPrefix("/dev/vdc /a ext4 rw\n/dev/vdd /b ext4 rw\n/dev/vde /c ext4 ro\n"))
+        try await host.succeed("exec", "db", "sh", "-c", "echo one > /a/f; echo two > /b/f")
+        try await host.succeed("vm", "suspend", "db")
+        try await host.succeed("vm", "resume", "db")
+        try await host.succeed("volume", "detach", "c", "db")
+        try await host.succeed("volume", "attach", "c", "db", "/c", "--read-only")
+        try await host.succeed("vm", "restart", "db")
+        #expect(try await host.guest("db", "cat /a/f /b/f; \(names)").text == "one\ntwo\n\(plugged)")
+        try await host.succeed("vm", "rm", "-f", "db")
+    }
+
+    @Test("--cold and a damaged template boot the kernel, and the template is built again")
     func cold() async throws {
         let host = try await TestHost.current()
         #expect(try await !create(host, "cold", "--cold"))
-        try await host.succeed("volume", "create", "data", "--size", "64M")
-        #expect(try await !create(host, "with-volume", "--volume", "data:/data"))
-        _ = try await runScript("dd if=/dev/zero of=\"$1\" bs=4k seek=900 count=1 conv=notrunc", try files(host)[0])
+        _ = try await runScript(
+            "dd if=/dev/zero of=\"$1/state\" bs=4k seek=900 count=1 conv=notrunc", try files(host)[0])
         try await miss(host) { try await create(host, "damaged") }
         #expect(try await create(host, "mended"))
         #expect(try files(host).count == 1)
-        try await host.succeed("vm", "rm", "-f", "cold", "with-volume", "damaged", "mended")
+        try await host.succeed("vm", "rm", "-f", "cold", "damaged", "mended")
     }
 
     @Test("a tenant and a shape each have their own, the least recently used goes, and system df counts them")
@@ -105,18 +143,20 @@ struct BootTemplateTests {
         try await eventually("the oldest is evicted") { try files(host).count == 2 && !fileExists(oldest) }
     }
 
-    @Test("a daemon that is killed during a build leaves nothing to the next one")
+    @Test("a daemon that is killed during a build leaves only its complete templates to the next one")
     func interrupted() async throws {
         let host = try await TestHost.current()
         func isBuilding() throws -> Bool {
             let instance = try #require(try host.instance())
             return try HostProcess.all().contains { $0.groups.contains("/covey-\(instance)/\(Self.builder)") }
         }
+        let complete = Set(try files(host))
         try await host.succeed("vm", "create", "--wait", "created", "--name", "third", "--memory", "192M", "busybox")
         try await eventually("the build has begun") { try isBuilding() }
         try await host.killDaemon()
         try await host.start()
-        try await eventually("its guest and the files are gone") { try !isBuilding() && files(host).isEmpty }
+        try await eventually("its guest and its files are gone") { try !isBuilding() && Set(files(host)) == complete }
         try await host.ready("third")
+        #expect(try await create(host, "after-restart", "--memory", "320M"))
     }
 }

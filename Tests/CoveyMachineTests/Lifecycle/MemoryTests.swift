@@ -53,7 +53,7 @@ struct MemoryTests {
     @Test("what copies have in common is counted once, and is gone with the last that has it")
     func template() async throws {
         let host = try await TestHost.current()
-        try await host.create("mold")
+        try await host.create("mold", "--cold")
         let id = try await host.inspect("mold").id
         let own = try await figures(host, "mold")
         #expect(own.template == nil && own.sharedMemoryBytes == 0)

@@ -33,7 +33,7 @@ final class ActiveRun: Sendable {
     private let logger: Logger
     private let shared: Mutex<Shared>
 
-    /// - Parameter memory: A snapshot's memory, which other VMs can share for as long as a run holds it.
+    /// - Parameter memory: A template's memory, which other VMs can share for as long as a run holds it.
     init(
         _ vmm: any RunningVMM, generation: Int64, link: GuestLink, memory: SharedDescriptor?, of vm: MachineContext
     ) {

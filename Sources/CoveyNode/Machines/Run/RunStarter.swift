@@ -70,11 +70,11 @@ final class RunStarter {
                 hasForeignAddresses: restored != nil && machine.mayHaveForeignIdentity, undo: undo,
                 stopwatch: stopwatch, plan: plan)
             for hook in hooks.prestart { try await hook.prestart(&launch) }
-            let vmm = try await launchVMM(launch, prepared.driver)
+            let launched = try await launchVMM(launch, prepared.driver)
             isHandedOver = restored != nil
-            try await storeStarting(machine, vmm, launch, prepared)
+            try await storeStarting(machine, launched.vmm, launch, prepared)
             try await saved.remove()
-            try await resume(vmm, launch)
+            try await resume(launched, launch)
         } catch let fault as FaultInjected {
             throw fault
         } catch is CancellationError where Task.isCancelled {
@@ -137,30 +137,30 @@ final class RunStarter {
     private func storeIntent(
         _ prepared: StartPreparation.Prepared, _ restored: KeptRun?, _ undo: UndoList
     ) async throws -> (machine: VirtualMachine, generation: Int64) {
-        let hasPCI = prepared.artifacts.kernel.drivers?.contains { $0.name == "virtio_pci" && $0.presence != .missing }
-        let slots = hasPCI == true ? (prepared.driver as? any PluggingVMMDriver)?.mostSlots ?? 0 : 0
+        let slots = prepared.driver.slots(with: prepared.artifacts.kernel)
         let (machine, run) = try await vm.store.runs.begin(vm.id, slots: slots, keeping: restored?.record.devices)
         undo.add { [vm] in try await vm.store.removeRun(run.generation) }
         try vm.faults.reach("start.intent")
         return (machine.withDevices(of: restored?.record), run.generation)
     }
 
-    private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> any RunningVMM {
-        let (vmm, isFromTemplate): (any RunningVMM, Bool)
+    private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> LaunchedVMM {
+        let launched: LaunchedVMM
         do {
-            (vmm, isFromTemplate) = try await templateStart.launch(launch, on: driver)
+            launched = try await templateStart.launch(launch, on: driver)
         } catch let error as CoveyError {
             throw try await shares.explain(error, launch.plan.shares)
         }
+        let vmm = launched.vmm
         launch.undo.add { try await driver.destroy(vmm.handle) }
         try vm.faults.reach("start.launched")
         let (pool, path) = (vm.pool, vm.layout.handle(vm.id))
         try await pool.run { try HandleFile.write(vmm.handle, to: path) }
         launch.undo.add { try await pool.run { try removeFile(path) } }
-        try await saved.writeRunRecord(launch.machine, launch.plan, vmm.handle, template: launch.restored?.template)
+        try await saved.writeRunRecord(launch.machine, launch.plan, vmm.handle, template: launched.shared?.id)
         try vm.faults.reach("start.handle")
-        launch.stopwatch.lap(isFromTemplate ? "template" : "vmm")
-        return vmm
+        launch.stopwatch.lap(launched.bootTemplate == nil ? "vmm" : "template")
+        return launched
     }
 
     private func storeStarting(
@@ -180,16 +180,15 @@ final class RunStarter {
         try vm.faults.reach("start.recorded")
     }
 
-    private func resume(_ vmm: any RunningVMM, _ launch: Launch) async throws {
+    private func resume(_ launched: LaunchedVMM, _ launch: Launch) async throws {
         // Restored memory is warmed up with its processes frozen. A boot would start them.
         let staysPaused = launch.machine.spec.waitsInPool && launch.restored == nil
         let run = runner.attach(
-            vmm, generation: launch.plan.runGeneration, isPaused: staysPaused,
-            memory: launch.restored?.template == nil ? nil : launch.restored?.memory)
+            launched.vmm, generation: launch.plan.runGeneration, isPaused: staysPaused, memory: launched.shared?.memory)
         launch.undo.add { [slot = vm.slot] in await slot.release() }
         if !staysPaused {
             let now = vm.clock.uptime()
-            try await vmm.resume()
+            try await launched.vmm.resume()
             run.note(.cpusStarted(at: now))
         }
         launch.undo.clear()

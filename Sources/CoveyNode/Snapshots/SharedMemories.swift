@@ -4,9 +4,9 @@ internal import CoveyVMM
 internal import Glibc
 internal import Synchronization
 
-/// Memory of snapshots, as long as a run that began with one holds it: whoever begins next shares it. A daemon that was
-/// replaced knows of none, and never asks a VMM for it, which could show anything.
-final class SnapshotMemories: Sendable {
+/// The memory of snapshots and boot templates, for as long as a run holds it: the next start shares it. A new daemon
+/// loads it again, because a VMM that was asked for it could return anything.
+final class SharedMemories: Sendable {
     private struct Held {
         weak var memory: SharedDescriptor?
     }
@@ -31,27 +31,25 @@ final class SnapshotMemories: Sendable {
         }
     }
 
-    /// The memory of a snapshot for one more that begins with it, with its devices beside it. Nil where the driver cannot
-    /// share it. Errors: ``ErrorCode/corrupt`` where the snapshot is not what was written, ``ErrorCode/exhausted``.
-    func shared(
-        _ template: TemplateID, _ kept: KeptMemory, _ record: RunRecord
+    /// Loads saved memory unless it is loaded, and writes its device state beside it. Nil if the driver cannot share it.
+    /// Errors: those of `verify`, which may block; ``ErrorCode/exhausted``.
+    func load(
+        _ template: TemplateID, _ kept: KeptMemory, size: ByteCount, driver: DriverName,
+        verify: @escaping @Sendable (Cancellation) throws -> Void = { _ in }
     ) async throws -> SharedDescriptor? {
-        guard let driver = try drivers.named(record.driver) as? any SharingVMMDriver else { return nil }
+        guard let driver = try drivers.named(driver) as? any SharingVMMDriver else { return nil }
         return try await turns.run(template) {
             if let memory = self[template] { return memory }
             let temporary = "\(kept.devices).new"
             let (state, devices) = try await node.pool.run { cancellation in
-                _ = try kept.read(cancellation)
+                try verify(cancellation)
                 try removeFile(temporary)
                 return (
                     SharedDescriptor(try openFile(kept.state, .readOnly)),
                     SharedDescriptor(try openFile(temporary, [.readWrite, .create, .exclusive]))
                 )
             }
-            let size = record.spec.memory.bytes + (record.shape?.memoryPadding(under: record.accelerator).bytes ?? 0)
-            guard
-                let memory = try await driver.makeTemplate(of: state, memory: ByteCount(size), devices: devices)
-            else { return nil }
+            guard let memory = try await driver.makeTemplate(of: state, memory: size, devices: devices) else { return nil }
             try await node.pool.run { _ = try check("rename", kept.devices) { rename(temporary, kept.devices) } }
             self[template] = memory
             return memory

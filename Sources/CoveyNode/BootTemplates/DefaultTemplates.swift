@@ -1,0 +1,37 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveyStore
+internal import CoveyVMM
+
+/// Has the boot template of a VM without options built before the first such VM starts.
+struct DefaultTemplates: Sendable {
+    let node: NodeContext
+    let records: Kernels
+    let kernels: any KernelLibrary
+    let drivers: Drivers
+    let templates: BootTemplates
+
+    /// Follows the kernels until it is cancelled.
+    func run() async throws {
+        guard node.settings.bootTemplates > 0, let spec = node.settings.defaultMachine else { return }
+        try await node.follow(records.watch()) { _ in
+            for kernel in try await records.list().items where kernel.spec.isDefault && kernel.status.state == .ready {
+                // The kernel may be on another node only. A start reports any other problem.
+                try? await prepare(spec, kernel)
+            }
+        }
+    }
+
+    private func prepare(_ spec: MachineSpec, _ record: Kernel) async throws {
+        let (driver, tenant) = (try drivers.named(nil), record.metadata.tenant)
+        let kernel = try await kernels.kernel(record.metadata.id)
+        let metadata = Metadata(id: BootTemplateKey.builder, name: "", tenant: tenant, createdAt: node.clock.now())
+        var machine = VirtualMachine(metadata: metadata, spec: spec, status: MachineStatus())
+        machine.status.shape = MachineShape(spec, slots: driver.slots(with: kernel))
+        var plan = LaunchPlan(
+            machine, on: node, generation: 0, accelerator: try await drivers.accelerator(for: machine, on: driver),
+            kernel: kernel, root: RootDisk(strategy: .qcow2, path: "", format: .qcow2), slot: 0)
+        plan.interfaces = spec.networks.map { _ in .unplugged }
+        await templates.prepare(plan, of: tenant, on: driver)
+    }
+}
