@@ -18,6 +18,15 @@ package final class EgressPolicies: Sendable {
         state.withLock { $0 = policies }
     }
 
+    func replace(_ old: [HostedInterface], with new: [HostedInterface], on networks: [NetworkID: HostedNetwork]) {
+        state.withLock { policies in
+            for interface in old { policies[interface.key] = nil }
+            for interface in new {
+                policies[interface.key] = interface.egress ?? networks[interface.network]?.spec.egress ?? .closed
+            }
+        }
+    }
+
     /// An interface's policy; nil where it is not known.
     package subscript(key: InterfaceKey) -> EgressPolicy? { state.withLock { $0[key] } }
 }

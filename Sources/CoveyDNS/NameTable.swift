@@ -61,10 +61,26 @@ package struct NameTable: Sendable {
     /// Makes the table of a state.
     package init(_ state: NameState = NameState()) {
         networks = Dictionary(state.networks.map { ($0.id, $0) }) { first, _ in first }
-        for interface in state.interfaces.sorted(by: { $0.key < $1.key }) {
+        replace([], with: state.interfaces)
+    }
+
+    /// Removes some interfaces, and adds others.
+    package mutating func replace(_ old: [HostedInterface], with new: [HostedInterface]) {
+        for interface in old {
+            func remove(from entries: inout [Entry]?) {
+                entries?.removeAll { $0.key == interface.key }
+                if entries?.isEmpty == true { entries = nil }
+            }
+            remove(from: &machines[interface.tenant, default: [:]][interface.name])
+            for address in interface.addresses + [.v6(.linkLocal(interface.mac))] {
+                remove(from: &byAddress[address])
+                if sources[interface.network]?[address] == interface.key { sources[interface.network]?[address] = nil }
+            }
+            byInterface[interface.key] = nil
+        }
+        for interface in new.sorted(by: { $0.key < $1.key }) {
             guard let network = networks[interface.network] else { continue }
-            var addresses = [IPAddress.v4(interface.address)]
-            if let six = interface.address6 { addresses.append(.v6(six)) }
+            let addresses = interface.addresses
             let entry = Entry(
                 name: interface.name, tenant: interface.tenant, key: interface.key, network: interface.network,
                 addresses: addresses)
@@ -183,6 +199,10 @@ package struct NameTable: Sendable {
             addresses.map { DNSRecord.address(question.name, $0, timeToLive: Self.timeToLive) }
                 .filter { question.type == $0.type || question.type == .any })
     }
+}
+
+extension HostedInterface {
+    fileprivate var addresses: [IPAddress] { [.v4(address)] + (address6.map { [.v6($0)] } ?? []) }
 }
 
 extension HostedNetwork {

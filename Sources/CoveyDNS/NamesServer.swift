@@ -49,6 +49,11 @@ package final class NamesServer: NameService {
         }
     }
 
+    package func replace(_ old: [HostedInterface], with new: [HostedInterface]) {
+        policies.replace(old, with: new, on: networks.withLock { $0 })
+        responder.replace(old, with: new)
+    }
+
     package func problems() async -> [String] {
         var problems: [String] = []
         // Two transports of an address fail together as a rule: they are told as one.

@@ -79,6 +79,13 @@ package final class Responder: Sendable {
         }
     }
 
+    func replace(_ old: [HostedInterface], with new: [HostedInterface]) {
+        state.withLock { state in
+            state.table.replace(old, with: new)
+            for key in Set(old.map(\.key)).subtracting(new.map(\.key)) { state.figures.deniedByInterface[key] = nil }
+        }
+    }
+
     /// Forgets what others answered: others may answer otherwise.
     package func forgetKept() { state.withLock { $0.caches = [:] } }
 

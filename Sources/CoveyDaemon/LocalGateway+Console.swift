@@ -83,7 +83,7 @@ extension LocalGateway {
     /// Waits for the first start of a machine. Returns false where it ended before, or is gone.
     private func untilThere(_ id: MachineID, _ folder: String) async throws -> Bool {
         if try await agent.node.pool.run({ fileExists(folder) }) { return true }
-        for try await _ in agent.repositories.machines.watch() {
+        for try await _ in try await agent.repositories.machines.watch(id: id) {
             if try await agent.node.pool.run({ fileExists(folder) }) { return true }
             do {
                 if try await hasEnded(id) { return false }

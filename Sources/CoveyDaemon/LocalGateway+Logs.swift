@@ -76,7 +76,7 @@ extension LocalGateway {
 
     /// The generation of the run that follows one; nil where the machine has ended for good or is gone.
     private func nextRun(_ id: MachineID, after generation: Int64) async throws -> Int64? {
-        for try await _ in agent.repositories.machines.watch() {
+        for try await _ in try await agent.repositories.machines.watch(id: id) {
             do {
                 let machine = try await agent.repositories.machines.get(id)
                 if machine.status.runGeneration > generation { return machine.status.runGeneration }
@@ -147,7 +147,7 @@ extension LocalGateway {
     }
 
     private func untilOver(_ id: MachineID) async throws {
-        for try await _ in agent.repositories.machines.watch() {
+        for try await _ in try await agent.repositories.machines.watch(id: id) {
             do {
                 if try await hasEnded(id) { return }
             } catch let error as CoveyError where error.code == .notFound {

@@ -2,7 +2,7 @@ internal import CoveyStore
 internal import CoveyTelemetry
 
 /// A store whose reads, transactions and lease renewals are timed.
-struct MeasuredStore: Store {
+struct MeasuredStore: StoreWrapper {
     let base: any Store
 
     func currentRevision() async throws -> Revision {
@@ -26,13 +26,4 @@ struct MeasuredStore: Store {
     func keepAlive(_ lease: LeaseID) async throws {
         try await Instrument.storeTime.measure("lease") { try await base.keepAlive(lease) }
     }
-
-    func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        try await base.watch(prefix, from: revision)
-    }
-
-    func grantLease(seconds: Int) async throws -> Lease { try await base.grantLease(seconds: seconds) }
-    func revokeLease(_ lease: LeaseID) async throws { try await base.revokeLease(lease) }
-    func compact(_ revision: Revision) async throws { try await base.compact(revision) }
-    func run() async throws { try await base.run() }
 }

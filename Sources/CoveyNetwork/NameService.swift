@@ -5,6 +5,9 @@ package protocol NameService: Sendable {
     /// Answers by these names from now on. Errors: none; what could not be listened on is said by ``problems()``.
     func update(_ names: NameState) async
 
+    /// Changes some interfaces of the last state, at a cost that does not grow with the others.
+    func replace(_ old: [HostedInterface], with new: [HostedInterface])
+
     /// What it cannot do: an address where a foreign server listens, with its program where that can be seen.
     func problems() async -> [String]
 

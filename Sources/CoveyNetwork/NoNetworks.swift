@@ -29,6 +29,7 @@ package struct NoNames: NameService {
     package init() {}
 
     package func update(_ names: NameState) async {}
+    package func replace(_ old: [HostedInterface], with new: [HostedInterface]) {}
     package func problems() async -> [String] { [] }
 
     package func run() async throws {

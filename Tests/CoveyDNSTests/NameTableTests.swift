@@ -191,3 +191,22 @@ extension NameTable {
         }
     }
 }
+
+@Suite struct NameTableChangeTests {
+    @Test("a renamed VM has only its new name, and a removed one neither a name nor its egress policy")
+    func replace() throws {
+        var fixture = Fixture()
+        let network = try fixture.network(1, egress: .closed)
+        let key = try fixture.machine("web", network, "10.9.1.2", egress: .open)
+        try fixture.machine("db", network, "10.9.1.3")
+        var (table, renamed) = (fixture.table, fixture.state.interfaces[0])
+        renamed.name = "www"
+        table.replace([fixture.state.interfaces[0]], with: [renamed])
+        #expect(try ["web.vm", "www.vm"].map { try table.addresses($0, .host) } == [nil, ["10.9.1.2"]])
+        #expect(table.asker(.v4(renamed.address), through: network) == .interface(key, network))
+        table.replace([renamed], with: [])
+        #expect(try ["www.vm", "db.vm"].map { try table.addresses($0, .host) } == [nil, ["10.9.1.3"]])
+        #expect(table.asker(.v4(renamed.address), through: network) == .stranger(network))
+        #expect(table.egress(.interface(key, network)) == .closed)
+    }
+}

@@ -139,7 +139,7 @@ import Testing
             let first = try Bench(rig, preparing: .mebibytes(256))
             try await first.tick("a template is built") { first.hasTemplate && rig.host.processes.isEmpty }
             await rig.kill()
-            if reboots { rig.host.reboot() } else { try writeFileAtomically("\(rig.folder)/tools", [1]) }
+            if reboots { rig.host.reboot(as: "next") } else { try writeFileAtomically("\(rig.folder)/tools", [1]) }
             let second = try Bench(rig)
             try await rig.eventually("it is gone") { !second.hasTemplate }
         }

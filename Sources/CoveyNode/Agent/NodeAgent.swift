@@ -144,15 +144,17 @@ package final class NodeAgent: Sendable {
                     hasSwept = true
                     wake(listing.items, &group)
                 case .updated(let machine):
-                    services.recorder.note(.vm, machine.metadata.id)
+                    if machine.spec.task == nil { services.recorder.note(.vm, machine.metadata.id) }
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
+                    vm.store.expire()
                     vm.post(Reconcile())
                     vm.run?.interruptIfDue(for: machine, clock: node.clock)
                 case .removed(let id):
                     services.recorder.note(.vm, id)
                     await networks.removed(id)
                     workersChanged.notify()
+                    worker(id)?.vm.store.expire()
                     worker(id)?.vm.post(Reconcile())
                 case .setAside(_, let record):
                     node.logger.error("record quarantined", metadata: ["key": "\(record.key)"])
@@ -294,7 +296,7 @@ package final class NodeAgent: Sendable {
         // Outside a cluster, an older daemon may still share the store.
         let isCluster = try await node.overOutages { try await repositories.nodes.isCluster() }
         for operation in unfinished where isCluster { try await node.overOutages { try await deliver(operation) } }
-        try await node.follow(isCluster ? operations.watch(node: node.id) : operations.watch()) { change in
+        try await node.follow(isCluster ? operations.watch(node: node.id) : operations.watchRequests()) { change in
             switch change {
             case .listed(let listing): for operation in listing.items { try await deliver(operation) }
             case .updated(let operation): try await deliver(operation)

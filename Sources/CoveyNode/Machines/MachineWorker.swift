@@ -70,17 +70,20 @@ struct MachineWorker {
 
     /// Returns the VM as it was last read; nil if it is gone.
     private func turn() async throws -> VirtualMachine? {
-        defer { vm.slot.changes.notify() }
+        defer {
+            vm.store.expire()
+            vm.slot.changes.notify()
+        }
         try await recovery.recoverIfNeeded()
         vm.alarms.beginTurn()
         try await deliverMessages()
         try await recovery.retryAdoption()
         for hook in hooks.preplan { try await hook.preplan() }
         for _ in 0..<Self.actionsPerTurn {
-            guard let machine = try await load() else { return nil }
+            guard !vm.slot.state.isGone, let machine = try await load() else { return nil }
             guard try await actions.perform(plan(machine), on: machine) else { break }
         }
-        guard var machine = try await load() else { return nil }
+        guard !vm.slot.state.isGone, var machine = try await load() else { return nil }
         if try await runner.completeHandshake(of: machine), let changed = try await load() { machine = changed }
         for hook in hooks.progress {
             if try await hook.advance(machine), let changed = try await load() { machine = changed }
@@ -94,8 +97,10 @@ struct MachineWorker {
     private func deliverMessages() async throws {
         var failure: (any Error)?
         var retried: [Envelope] = []
-        for envelope in vm.mailbox.take() where envelope.generation == nil || envelope.generation == vm.run?.generation
-        {
+        let envelopes = vm.mailbox.take()
+        // The record must be no older than the messages.
+        vm.store.expire()
+        for envelope in envelopes where envelope.generation == nil || envelope.generation == vm.run?.generation {
             do {
                 try await runner.handle(envelope.message)
                 for hook in hooks.message { try await hook.handle(envelope.message) }
@@ -109,7 +114,7 @@ struct MachineWorker {
     }
 
     private func load() async throws -> VirtualMachine? {
-        let machine = try await ifFound { try await vm.store.load() }
+        let machine = try await ifFound { try await vm.store.current() }
         if machine == nil { vm.slot.update { $0.isGone = true } }
         return machine
     }

@@ -27,6 +27,7 @@ actor NetworkController {
     private var carried: [MachineID: [HostedInterface]] = [:]
     /// Interfaces of every machine of this node: their names are answered also when they do not run.
     private var named: [MachineID: [HostedInterface]] = [:]
+    private var dns = DNSRecords()
     /// The other nodes; nil outside a cluster.
     private var remote: RemoteNetworks?
     private var clusterPorts: ClusterPorts?
@@ -90,6 +91,7 @@ actor NetworkController {
         policies.update(with: try await tenants.policies(of: machine.metadata.tenant))
         let interfaces = interfaces(of: machine, owner: user)
         carried[id] = interfaces
+        updateDNS(of: id)
         if isIsolated { isolatedMachines.insert(id) } else { isolatedMachines.remove(id) }
         changes += 1
         do {
@@ -129,6 +131,7 @@ actor NetworkController {
     /// it is said on the node, and the next look takes away what is left.
     func release(_ id: MachineID) async {
         carried[id] = nil
+        updateDNS(of: id)
         isolatedMachines.remove(id)
         denied[id] = nil
         guard state != held else { return }
@@ -200,6 +203,7 @@ actor NetworkController {
         policies.update(with: try await tenants.policies())
         for machine in machines {
             await note(machine)
+            updateDNS(of: machine.metadata.id)
             if machine.status.hasRun, carried[machine.metadata.id] == nil {
                 carried[machine.metadata.id] = named[machine.metadata.id]
                 if machine.mayHaveForeignIdentity { isolatedMachines.insert(machine.metadata.id) }
@@ -217,6 +221,7 @@ actor NetworkController {
         let before = (named[id], carried[id])
         await note(machine)
         if carried[id] != nil, let interfaces = named[id] { carried[id] = interfaces }
+        updateDNS(of: id)
         generations["\(id)"] = machine.metadata.generation
         guard before.0 != named[id] || before.1 != carried[id] else { return }
         changes += 1
@@ -244,9 +249,12 @@ actor NetworkController {
     func removed(_ id: MachineID) async {
         generations["\(id)"] = nil
         guard named.removeValue(forKey: id) != nil else { return }
+        updateDNS(of: id)
         changes += 1
         await settleOrSay()
     }
+
+    private func updateDNS(of id: MachineID) { dns.set(carried[id] ?? named[id], of: id) }
 
     private func note(_ machine: VirtualMachine) async {
         let id = machine.metadata.id
@@ -368,6 +376,7 @@ actor NetworkController {
         // In here, before it has a result: whoever waits for that looks at `round` again without a pause.
         defer { round = nil }
         let (at, state, host) = (changes, state, host)
+        if held == nil || !problems.isEmpty { dns.reset() }
         if state != held {
             held = nil
             let found = try await withDeadline(NetworkController.limit, "configuring host networking") {
@@ -376,11 +385,10 @@ actor NetworkController {
             held = state
             if found != problems { await say(found) }
         }
-        await names.update(
-            NameState(
-                networks: state.networks,
-                interfaces: named.merging(carried) { $1 }.sorted { $0.key < $1.key }.flatMap(\.value)
-                    + (remote?.interfaces ?? [])))
+        switch dns.takeUpdate(networks: state.networks, remote: remote?.interfaces ?? []) {
+        case .all(let all): await names.update(all)
+        case .changes(let old, let new): names.replace(old, with: new)
+        }
         applied = at
     }
 

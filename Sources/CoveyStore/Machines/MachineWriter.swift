@@ -8,14 +8,21 @@ package struct MachineWriter: Sendable {
     private let id: MachineID
     private let node: NodeID
     private let unfenced: RepositoryCore
+    private let fenced: RepositoryCore
+    /// Its writes drop the kept record.
     private let core: RepositoryCore
+    private let kept = KeptRecord()
 
     fileprivate init(_ id: MachineID, on node: NodeID, _ core: RepositoryCore) {
         self.id = id
         self.node = node
         unfenced = core
         let fence = BindingFence(store: core.store, machine: id, node: node, epoch: core.epochs.compare(node))
-        self.core = core.intercepting { try await fence.transact($0) }
+        fenced = core.intercepting { try await fence.transact($0) }
+        self.core = core.intercepting { [kept] in
+            defer { kept.drop() }
+            return try await fence.transact($0)
+        }
     }
 
     /// Operations, fenced by this VM's binding.
@@ -32,11 +39,31 @@ package struct MachineWriter: Sendable {
 
     /// The VM's record. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``, ``MachineRebound``.
     package func load() async throws -> VirtualMachine {
-        let table = Machines(core).table
-        guard let tenant = try await table.owner(id) else { throw CoveyError.notFound(table.noun, id.description) }
-        let (loaded, others) = try await table.load(tenant, id, with: [KeySpace.binding(node, id)])
-        guard others[0] != nil else { throw MachineRebound(machine: id, node: node) }
-        return loaded.resource
+        try await kept.replace(on: node) {
+            let (loaded, others) = try await Machines(core).table.load(id, with: [KeySpace.binding(node, id)])
+            guard others[0] != nil else { throw MachineRebound(machine: id, node: node) }
+            return loaded.resource
+        }
+    }
+
+    /// The record as it was last read or written since ``expire()``, or else as ``load()``.
+    package func current() async throws -> VirtualMachine {
+        if let machine = kept.machine { machine } else { try await load() }
+    }
+
+    /// Notes that others may have changed the record.
+    package func expire() { kept.drop() }
+
+    /// See ``Runs/begin(_:expected:slots:keeping:)``.
+    package func beginRun(slots: Int, keeping devices: (volumes: [VolumeID], shape: MachineShape)?) async throws -> (
+        machine: VirtualMachine, run: Run
+    ) {
+        try await core.speculate { try await Runs($0).begin(id, slots: slots, keeping: devices) }
+    }
+
+    /// See ``Runs/markRunning(_:generation:change:)``.
+    package func markRunning(_ generation: Int64, change: @Sendable (inout MachineStatus) throws -> Void) async throws {
+        _ = try await core.speculate { try await Runs($0).markRunning(id, generation: generation, change: change) }
     }
 
     /// What is left of a tenant's storage quota; nil is unlimited.
@@ -50,12 +77,14 @@ package struct MachineWriter: Sendable {
     /// Changes the status. `change` must be idempotent: it may be called several times.
     @discardableResult
     package func updateStatus(_ change: @Sendable (inout MachineStatus) throws -> Void) async throws -> VirtualMachine {
-        try await Machines(core).updateStatus(id, change: change)
+        try await kept.replace(on: node) { try await Machines(fenced).updateStatus(id, change: change) }
     }
 
     /// Changes the spec. `change` may be called several times.
     package func updateSpec(_ change: @Sendable (inout MachineSpec) throws -> Void) async throws {
-        _ = try await Machines(core).updateSpec(id, change: change)
+        _ = try await kept.replace(on: node) {
+            try await fenced.speculate { try await Machines($0).updateSpec(id, change: change).machine }
+        }
     }
 
     /// Reserves the CPUs and memory for a start. If the node lacks them or the VM was preempted, it queues the VM for the
@@ -86,18 +115,17 @@ package struct MachineWriter: Sendable {
     ///
     /// This write alone is not fenced: the key belongs to the node, which must be able to clean up after losing the VM.
     package func removeRun(_ generation: Int64) async throws {
-        try await Runs(unfenced).finish(node, id, generation: generation)
-        try await Runs(unfenced).forget(node, id, generation: generation)
+        try await unfenced.speculate { try await Runs($0).forget(node, id, generation: generation, finishes: true) }
     }
 
     /// Stores that the VM's task is about to start its command; idempotent. Returns when that was first stored.
     package func start(_ assignment: TaskAssignment) async throws -> Timestamp {
-        try await TaskAttempts(core: core).start(assignment, on: node)
+        try await fenced.speculate { try await TaskAttempts(core: $0).start(assignment, on: node) }
     }
 
     /// Removes the VM's record, and gives its task's attempt a result; idempotent.
     package func remove(result: AttemptResult? = nil) async throws {
-        try await Machines(core).remove(id, result: result)
+        try await core.speculate { try await Machines($0).remove(id, result: result) }
     }
 }
 

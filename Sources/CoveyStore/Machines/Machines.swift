@@ -255,7 +255,7 @@ package struct Machines: Sendable {
         let follower = Follower<VirtualMachine>(
             store: core.store, prefix: KeySpace.bindings(node), list: { try await list(node: node) },
             identify: { KeySpace.boundMachine($0) },
-            read: { id in
+            read: { id, _ in
                 do { return try await writer(for: id, on: node).load() } catch is MachineRebound {
                     throw CoveyError.notFound("vm", id.description)
                 }
@@ -266,6 +266,13 @@ package struct Machines: Sendable {
     /// One VM and its changes. A listing is empty if the VM does not exist.
     package func watch(_ machine: Metadata<VirtualMachine>) -> ChangeStream<VirtualMachine> {
         table.watch(one: machine)
+    }
+
+    /// The same by id.
+    package func watch(id: MachineID) async throws -> ChangeStream<VirtualMachine> {
+        watch(
+            Metadata(id: id, name: "", tenant: try await table.owner(id) ?? "\(Tenant.standard)", createdAt: core.now())
+        )
     }
 
     /// The machines of a tenant, or of all (nil): changes of what is wanted and of what was seen.

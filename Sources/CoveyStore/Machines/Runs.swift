@@ -130,12 +130,12 @@ package struct Runs: Sendable {
     }
 
     /// Forgets a finished run, once nothing on the host carries its name; idempotent.
-    /// Errors: ``ErrorCode/conflict`` where it is not finished.
-    package func forget(_ node: NodeID, _ machine: MachineID, generation: Int64) async throws {
+    /// Errors: ``ErrorCode/conflict`` if it is not finished, unless this call `finishes` it.
+    package func forget(_ node: NodeID, _ machine: MachineID, generation: Int64, finishes: Bool = false) async throws {
         try await core.settle("removing run \(generation) of vm \(machine)") { () async throws -> Void? in
             guard let entry = try await run(node, machine, generation) else { return () }
             let run = try machines.read(entry) { try Run.format.decode($0) }
-            guard run.state == .finished else { throw Runs.unfinished(machine.description, run) }
+            guard run.state == .finished || finishes else { throw Runs.unfinished(machine.description, run) }
             var draft = Draft()
             draft.expect(entry)
             draft.delete(entry.key)

@@ -44,12 +44,7 @@ package struct Endpoints: Sendable {
         let follower = Follower<Endpoint>(
             store: core.store, prefix: KeySpace.endpoints, list: { try await list() },
             identify: { Identifier(KeySpace.last($0)) },
-            read: { id in
-                guard let entry = try await core.store.get(KeySpace.endpoint(id)) else {
-                    throw CoveyError.notFound("endpoint", "\(id)")
-                }
-                return try Endpoint.format.decode(entry.value)
-            })
+            read: { try Endpoint.format.decode($1[0].value) })
         return ChangeStream { try await follower.next() }
     }
 

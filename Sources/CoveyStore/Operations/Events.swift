@@ -81,12 +81,7 @@ package struct Events: Sendable {
         let follower = Follower<Event>(
             store: core.store, prefix: KeySpace.events(tenant), list: { try await list(tenant) },
             identify: { KeySpace.event($0) },
-            read: { id in
-                guard let entry = try await core.store.get(KeySpace.event(tenant.description, id)) else {
-                    throw CoveyError.notFound("event", id.description)
-                }
-                return try Event.read(entry)
-            })
+            read: { try Event.read($1[0]) })
         return ChangeStream { try await follower.next() }
     }
 

@@ -104,17 +104,21 @@ package struct Operations: Sendable {
     /// The operations of a tenant, or of all (nil), and their changes.
     package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Operation> { table.watch(tenant) }
 
+    /// All operations, when they are created, moved or cancelled.
+    package func watchRequests() -> ChangeStream<Operation> { table.watch(nil, statuses: false) }
+
     /// One operation and its changes. A listing is empty if it does not exist.
     package func watch(_ operation: Metadata<Operation>) -> ChangeStream<Operation> { table.watch(one: operation) }
 
-    /// The unfinished operations of a node: when they are created, cancelled and finished.
+    /// The unfinished operations of a node: when they are created or cancelled. A finished one counts as removed.
     package func watch(node: NodeID) -> ChangeStream<Operation> {
         let follower = Follower<Operation>(
             store: core.store, prefix: KeySpace.operations(node),
             list: {
                 let (found, revision) = try await indexed(KeySpace.operations(node))
                 return Listing(items: found.map(\.resource), setAside: [], revision: revision)
-            }, identify: { OperationID(KeySpace.last($0)) }, read: { try await get($0) })
+            }, identify: { OperationID(KeySpace.last($0)) },
+            read: { id, written in try await table.load(written[0].text, id).loaded.resource })
         return ChangeStream { try await follower.next() }
     }
 

@@ -117,7 +117,7 @@ extension Placements {
         _ body: (inout Loaded<VirtualMachine>, Reservations.Standing, inout Draft) async throws -> Bool
     ) async throws -> Bool {
         try await core.settle("\(what) vm \(machine.metadata.name)") { () async throws -> Bool? in
-            let standing = try await reservations.load(machine.metadata.tenant, machine.metadata.id, on: node)
+            let standing = try await reservations.load(machine.metadata.id, on: node)
             var (loaded, draft) = (standing.loaded, standing.draft)
             guard loaded.specEntry.modRevision.number == machine.metadata.revision,
                 try await body(&loaded, standing, &draft)

@@ -144,14 +144,9 @@ struct Reservations: Sendable {
         }
     }
 
-    private func load(_ id: MachineID, on node: NodeID) async throws -> Standing {
-        guard let tenant = try await table.owner(id) else { throw CoveyError.notFound("vm", id.description) }
-        return try await load(tenant, id, on: node)
-    }
-
-    func load(_ tenant: String, _ id: MachineID, on node: NodeID) async throws -> Standing {
+    func load(_ id: MachineID, on node: NodeID) async throws -> Standing {
         let key = KeySpace.reservation(node, id)
-        let (loaded, others) = try await table.load(tenant, id, with: [key, KeySpace.pending(id)] + Ledger.keys(node))
+        let (loaded, others) = try await table.load(id, with: [key, KeySpace.pending(id)] + Ledger.keys(node))
         var draft = Draft()
         draft.expect(loaded.specEntry)
         draft.expect(loaded.statusEntry)

@@ -132,6 +132,7 @@ enum KeySpace {
     static func status<R: StoredResource>(_ tenant: String, _ id: Identifier<R>) -> StoreKey {
         "\(R.kind.rawValue)/\(escaped(tenant))/\(id)/status"
     }
+    static func owners(_ kind: ResourceKind) -> StoreKey { "owner/\(kind.rawValue)/" }
     static func owner<R: StoredResource>(_ id: Identifier<R>) -> StoreKey { "owner/\(R.kind.rawValue)/\(id)" }
     static func names(_ kind: ResourceKind, _ tenant: String? = nil) -> StoreKey {
         tenant.map { "name/\(kind.rawValue)/\(escaped($0))/" } ?? "name/\(kind.rawValue)/"

@@ -25,13 +25,16 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
     /// The bytes of a new record.
     @_semantics("optimize.sil.specialize.generic.never")
     func encode(_ body: Body) throws -> [UInt8] {
-        try RecordCoding.encode(Envelope(v: version, kind: kind, data: body))
+        let bytes = try RecordCoding.encode(Envelope(v: version, kind: kind, data: body))
+        RecordBytes.encoded.set(ObjectIdentifier(Body.self), for: RecordBytes(bytes), cost: bytes.count)
+        return bytes
     }
 
     /// The bytes of a changed record; fields of the stored one that this program does not know stay.
     @_semantics("optimize.sil.specialize.generic.never")
     func encode(_ body: Body, over stored: [UInt8]) throws -> [UInt8] {
         let new = try encode(body)
+        if RecordBytes.encoded.value(for: RecordBytes(stored)) == ObjectIdentifier(Body.self) { return new }
         let known = try encode(decode(stored))
         if known == stored { return new }
         let merged = try RecordCoding.decode(JSONValue.self, new).keepingUnknown(
@@ -42,10 +45,13 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
     /// Reads a record. Errors: ``ErrorCode/corrupt`` with the reason.
     @_semantics("optimize.sil.specialize.generic.never")
     func decode(_ bytes: [UInt8]) throws -> Body {
+        let key = RecordBytes(bytes)
+        if let known = RecordBytes.decoded.value(for: key) as? Envelope, known.kind == kind { return known.data }
         // The header is decoded by itself only to explain a failure.
         if let envelope = try? RecordCoding.decode(Envelope.self, bytes), envelope.kind == kind,
             (1...version).contains(envelope.v)
         {
+            RecordBytes.decoded.set(envelope, for: key, cost: bytes.count)
             return envelope.data
         }
         do {
@@ -65,6 +71,24 @@ struct RecordFormat<Body: Codable & Sendable>: Sendable {
                 remedy: "the record and its resource are left untouched; restore the store from a backup")
         }
     }
+}
+
+/// A record as the key of a cache.
+private struct RecordBytes: Hashable {
+    /// Records that this process has encoded, with a type that therefore knows all their fields.
+    static let encoded = RecentValues<RecordBytes, ObjectIdentifier>(limit: 256 << 10)
+    static let decoded = RecentValues<RecordBytes, any Sendable>(limit: 256 << 10)
+
+    private let data: Data
+    private let digest: Int
+
+    init(_ bytes: [UInt8]) {
+        var hasher = Hasher()
+        bytes.withUnsafeBytes { hasher.combine(bytes: $0) }
+        (data, digest) = (Data(bytes), hasher.finalize())
+    }
+
+    func hash(into hasher: inout Hasher) { hasher.combine(digest) }
 }
 
 /// JSON as records have it.

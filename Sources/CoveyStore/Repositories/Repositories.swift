@@ -124,7 +124,7 @@ package final class Repositories: Sendable {
             draft.create(KeySpace.format, try StoreFormat.format.encode(format))
             return try await store.transact(draft.transaction).succeeded ? () : nil
         }
-        let accounting = Accounting(store, now: now, pause: core.pause)
+        let accounting = Accounting(core.store, now: now, pause: core.pause)
         return Repositories(core.intercepting { try await accounting.transact($0) }, over: store)
     }
 }

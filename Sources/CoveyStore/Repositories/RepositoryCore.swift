@@ -17,6 +17,8 @@ final class RepositoryCore: Sendable {
     let epochs: NodeEpochs
     /// Decoded VM records.
     let decoded: DecodeCache
+    /// For ``speculate(_:)``.
+    let recent: RecentEntries
 
     private static let attempts = 32
     private static let unknownOutcomes = 5
@@ -25,7 +27,8 @@ final class RepositoryCore: Sendable {
         store: any Store, ids: IdentifierSource, now: @escaping @Sendable () -> Timestamp,
         pause: @escaping @Sendable (_ attempt: Int) async throws -> Void, sharing other: RepositoryCore? = nil
     ) {
-        self.store = store
+        recent = other?.recent ?? RecentEntries(limit: 512 << 10)
+        self.store = other == nil ? RecordingStore(base: store, recent: recent) : store
         self.ids = ids
         self.now = now
         self.pause = pause
@@ -36,7 +39,12 @@ final class RepositoryCore: Sendable {
 
     /// A copy whose writing transactions go through `write`.
     func intercepting(_ write: @escaping @Sendable (Transaction) async throws -> TransactionResult) -> RepositoryCore {
-        RepositoryCore(store: FencedStore(base: store, write: write), ids: ids, now: now, pause: pause, sharing: self)
+        over(FencedStore(base: store, write: write))
+    }
+
+    /// A copy on a wrapper of its store.
+    func over(_ wrapper: any Store) -> RepositoryCore {
+        RepositoryCore(store: wrapper, ids: ids, now: now, pause: pause, sharing: self)
     }
 
     /// Repeats an attempt until it has a result: a lost compare answers nil, and an unknown outcome is followed by

@@ -137,12 +137,20 @@ extension ResourceTable {
         }
     }
 
-    /// Changes what was seen.
+    /// Changes the status, usually without a read.
+    @_semantics("optimize.sil.specialize.generic.never")
+    func updateStatus(_ id: Identifier<Resource>, change: (inout Resource.Status) throws -> Void) async throws
+        -> Resource
+    {
+        try await core.speculate { try await Self(core: $0).updateStatus(id, also: { _, _ in }, change: change) }
+    }
+
+    /// Changes the status.
     ///
     /// - Parameter also: Adds more to the transaction.
     @_semantics("optimize.sil.specialize.generic.never")
     func updateStatus(
-        _ id: Identifier<Resource>, also: (Loaded<Resource>, inout Draft) async throws -> Void = { _, _ in },
+        _ id: Identifier<Resource>, also: (Loaded<Resource>, inout Draft) async throws -> Void,
         change: (inout Resource.Status) throws -> Void
     ) async throws -> Resource {
         try await core.settle("changing the status of \(Resource.kind.rawValue) \(id)") {

@@ -25,9 +25,27 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
     }
 
     /// A resource by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    func load(_ id: Identifier<Resource>) async throws -> Loaded<Resource> {
-        guard let tenant = try await owner(id) else { throw CoveyError.notFound(noun, id.description) }
-        return try await load(tenant, id).loaded
+    func load(_ id: Identifier<Resource>) async throws -> Loaded<Resource> { try await load(id, with: []).loaded }
+
+    /// The same with other keys as they stood at that moment. It is one call if the tenant was seen recently.
+    @_semantics("optimize.sil.specialize.generic.never")
+    func load(_ id: Identifier<Resource>, with others: [StoreKey]) async throws -> (
+        loaded: Loaded<Resource>, others: [StoreEntry?]
+    ) {
+        let key = KeySpace.owner(id)
+        var tenant = core.recent.value(for: key)??.text
+        if tenant == nil { tenant = try await owner(id) }
+        if let guess = tenant {
+            let entries = try await core.store.get(
+                all: [key, KeySpace.spec(guess, id), KeySpace.status(guess, id)] + others
+            ).entries
+            tenant = entries[0]?.text
+            if tenant == guess, let loaded = try decode(entries[1], entries[2]) {
+                return (loaded, Array(entries.dropFirst(3)))
+            }
+        }
+        guard let tenant else { throw CoveyError.notFound(noun, id.description) }
+        return try await load(tenant, id, with: others)
     }
 
     /// A resource of a tenant, and other keys as they stood at that moment.
@@ -83,7 +101,7 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
         return Loaded(record: record, status: status, specEntry: specEntry, statusEntry: statusEntry)
     }
 
-    /// Only VMs are cached: they are many, and each is read many times between two changes.
+    /// VMs have a larger cache than ``RecordFormat`` has, because they are listed by the thousand.
     private func read<Body>(_ entry: StoreEntry, as format: RecordFormat<Body>) throws -> Body {
         guard Resource.kind == VirtualMachine.kind else { return try read(entry, format.decode) }
         return try core.decoded.value(of: entry) { try read(entry, format.decode) }
@@ -117,11 +135,14 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
             return try await load(tenant.description, id).loaded
         }
         var found: Set<Identifier<Resource>> = []
-        if reference.utf8.count >= 4 {
-            let part = reference.lowercased()
-            for entry in try await core.store.list(KeySpace.resources(Resource.kind, tenant)).entries {
-                guard let (_, id, _) = KeySpace.resource(entry.key, Resource.self) else { continue }
-                if id.description.hasPrefix(part) || id.description.hasSuffix(part) { found.insert(id) }
+        let part = reference.lowercased()
+        if part.utf8.count >= 4, part.allSatisfy({ $0.isHexDigit || $0 == "-" }) {
+            for entry in try await core.store.list(KeySpace.owners(Resource.kind)).entries {
+                let text = KeySpace.last(entry.key)
+                guard text.hasPrefix(part) || text.hasSuffix(part), entry.text == "\(tenant)",
+                    let id = Identifier<Resource>(text)
+                else { continue }
+                found.insert(id)
             }
         }
         guard found.count < 2 else {
@@ -199,11 +220,21 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
     }
 
     /// The resources of a tenant, or of all (nil), and their changes.
-    func watch(_ tenant: Tenant?) -> ChangeStream<Resource> {
+    ///
+    /// - Parameter statuses: False leaves out changes of the status alone.
+    func watch(_ tenant: Tenant?, statuses: Bool = true) -> ChangeStream<Resource> {
         let follower = Follower<Resource>(
             store: core.store, prefix: KeySpace.resources(Resource.kind, tenant),
             list: { try await list(tenant) }, identify: { KeySpace.resource($0, Resource.self)?.id },
-            read: { try await load($0).resource })
+            read: { id, entries in
+                if entries.count == 2, entries.allSatisfy({ $0.version == 1 }) {
+                    let sorted = entries.sorted { $0.key < $1.key }
+                    return try decode(sorted[0], sorted[1])?.resource
+                }
+                // The event lacks the other half of the record, and what is read instead may be newer than later events.
+                let hasSpec = entries.contains { KeySpace.last($0.key) == "spec" }
+                return statuses || hasSpec ? try await load(id).resource : nil
+            })
         return ChangeStream { try await follower.next() }
     }
 
@@ -216,7 +247,7 @@ struct ResourceTable<Resource: StoredResource>: Sendable {
                 let (entries, revision) = try await core.store.get(all: keys)
                 let items = try decode(entries[0], entries[1]).map { [$0.resource] } ?? []
                 return Listing(items: items, setAside: [], revision: revision)
-            }, identify: { _ in one.id }, read: { try await load(one.tenant, $0).loaded.resource })
+            }, identify: { _ in one.id }, read: { id, _ in try await load(one.tenant, id).loaded.resource })
         return ChangeStream { try await follower.next() }
     }
 }

@@ -25,7 +25,7 @@ package struct TaskQueue: Sendable {
 
     /// Stores what `plan` decides for a task, given its news and, if a quota refuses its children, that refusal.
     package func step(_ id: TaskID, plan: @escaping (BatchTask, [TaskNews], CoveyError?) -> TaskStep) async throws {
-        try await TaskSteps(core: core, id: id, plan: plan).take()
+        try await core.speculate { try await TaskSteps(core: $0, id: id, plan: plan).take() }
     }
 
     /// One entry for each tenant that has queued tasks.
@@ -48,6 +48,11 @@ package struct TaskQueue: Sendable {
     /// - Parameter node: Nil leaves the VM to the placement controller.
     /// - Throws: ``ErrorCode/conflict`` if the task is no longer queued; the errors of creating a VM.
     package func launch(_ task: BatchTask, on node: NodeID?) async throws {
+        guard task.spec.pool == nil else { return try await assign(task, on: node) }
+        try await core.speculate { try await TaskQueue(core: $0).assign(task, on: node) }
+    }
+
+    private func assign(_ task: BatchTask, on node: NodeID?) async throws {
         let (assignment, metadata) = (TaskAssignment(next: task), task.metadata)
         let stem = metadata.name.map { $0 == "." ? "-" : $0 }.prefix(44)
         let name = "\(String(stem))-\(metadata.id.tail(6))-\(assignment.attempt)"

@@ -69,6 +69,12 @@ package final class SimulatedNetworks: NetworkHost, NameService {
     package func uninstall() async throws { state.withLock { $0 = State() } }
 
     package func update(_ names: NameState) async { state.withLock { $0.names = names } }
+
+    package func replace(_ old: [HostedInterface], with new: [HostedInterface]) {
+        state.withLock {
+            $0.names.interfaces = ($0.names.interfaces.filter { !old.contains($0) } + new).sorted { $0.key < $1.key }
+        }
+    }
     package func problems() async -> [String] { [] }
     package func run() async throws { try await NoNames().run() }
 }

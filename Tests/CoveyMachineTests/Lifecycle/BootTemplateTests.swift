@@ -108,7 +108,7 @@ struct BootTemplateTests {
         try await host.succeed("vm", "suspend", "db")
         try await host.succeed("vm", "resume", "db")
         try await host.succeed("volume", "detach", "c", "db")
-        try await host.succeed("volume", "attach", "c", "db", "/c", "--read-only")
+        try await host.succeed("volume", "attach", "c", "db:/c:ro")
         try await host.succeed("vm", "restart", "db")
         #expect(try await host.guest("db", "cat /a/f /b/f; \(names)").text == "one\ntwo\n\(plugged)")
         try await host.succeed("vm", "rm", "-f", "db")

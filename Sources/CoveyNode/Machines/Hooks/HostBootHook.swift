@@ -15,7 +15,7 @@ struct HostBootHook: ReconcileHook {
 
     /// If the host has rebooted, lifts the hold of its shutdown and applies `startAtBoot`. Idempotent.
     func handleReboot(bootIDOfHandle: String?) async throws {
-        guard let machine = try await ifFound({ try await vm.store.load() }) else { return }
+        guard let machine = try await ifFound({ try await vm.store.current() }) else { return }
         let (boot, status) = (vm.node.bootID, machine.status)
         guard !boot.isEmpty, !machine.spec.deleting else { return }
         let isNewBoot = (status.bootID ?? bootIDOfHandle).map { $0 != boot } ?? false

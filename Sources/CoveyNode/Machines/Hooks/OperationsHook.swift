@@ -22,6 +22,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     /// Reads the operations that the watch has not delivered yet.
     func refresh() async throws {
         let stored = try await vm.store.operations.listUnfinished(node: vm.node.id, target: "\(vm.id)").items
+        vm.store.expire()
         for operation in stored where operations[operation.metadata.id] == nil { try await track(operation) }
     }
 

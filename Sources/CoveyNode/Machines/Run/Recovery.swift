@@ -51,7 +51,9 @@ struct Recovery {
     }
 
     private func recoverRun() async throws {
-        guard let machine = try await ifFound({ try await vm.store.load() }) else { return }
+        // A VMM is adopted and resumed only on a fresh read.
+        if fileExists(vm.layout.handle(vm.id)) { vm.store.expire() }
+        guard let machine = try await ifFound({ try await vm.store.current() }) else { return }
         let status = machine.status
         if status.suspended == nil { try await saved.remove() }
         guard status.runGeneration > 0, status.phase != .deleting else { return }
@@ -126,7 +128,7 @@ struct Recovery {
         try await callVMM { () async throws -> Void in
             if let pausable { try await pausable.pause() } else { try await vmm.resume() }
         }
-        _ = try await vm.store.runs.markRunning(vm.id, generation: vmm.handle.runGeneration) { status in
+        try await vm.store.markRunning(vmm.handle.runGeneration) { status in
             status.pid = vmm.handle.process.pid
             status.driver = vmm.handle.driver
             status.accel = vmm.handle.accelerator

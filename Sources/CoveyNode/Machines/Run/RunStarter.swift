@@ -138,7 +138,7 @@ final class RunStarter {
         _ prepared: StartPreparation.Prepared, _ restored: KeptRun?, _ undo: UndoList
     ) async throws -> (machine: VirtualMachine, generation: Int64) {
         let slots = prepared.driver.slots(with: prepared.artifacts.kernel)
-        let (machine, run) = try await vm.store.runs.begin(vm.id, slots: slots, keeping: restored?.record.devices)
+        let (machine, run) = try await vm.store.beginRun(slots: slots, keeping: restored?.record.devices)
         undo.add { [vm] in try await vm.store.removeRun(run.generation) }
         try vm.faults.reach("start.intent")
         return (machine.withDevices(of: restored?.record), run.generation)
@@ -167,7 +167,7 @@ final class RunStarter {
         _ machine: VirtualMachine, _ vmm: any RunningVMM, _ launch: Launch, _ prepared: StartPreparation.Prepared
     ) async throws {
         let (plan, laps, boots) = (launch.plan, launch.stopwatch.laps, launch.restored == nil)
-        _ = try await vm.store.runs.markRunning(vm.id, generation: plan.runGeneration) { status in
+        try await vm.store.markRunning(plan.runGeneration) { status in
             try status.move(to: .starting)
             status.pid = vmm.handle.process.pid
             status.driver = prepared.driver.name

@@ -102,7 +102,7 @@ final class RunSupervisor {
                 run.post(AgentLost())
             }
         case .loadRecord(let isReady):
-            let machine = try await vm.store.load()
+            let machine = try await vm.store.current()
             let wasReady = machine.status.condition("Ready")?.state == .yes
             try await send(
                 .recordLoaded(isReady: isReady, wasReady: wasReady, waitingFor: machine.spec.waitingFor), to: run)
@@ -169,7 +169,7 @@ final class RunSupervisor {
         hooks.announce(.connected(hello), of: run)
         noteAgent(hello, run)
         let found: VirtualMachine?
-        do { found = try await ifFound { try await vm.store.load() } } catch {
+        do { found = try await ifFound { try await vm.store.current() } } catch {
             await abandon(session, run)
             throw error
         }
