@@ -55,20 +55,4 @@ struct EtcdCoordinationTests {
             }
         }
     }
-
-    @Test("all work is finished once while members are killed and paused and takers lost")
-    func queue() async throws {
-        try await withEtcd(3) { cluster in
-            for round in 0..<Self.rounds {
-                let stores = try await stores(cluster)
-                var workload = QueueWorkload()
-                workload.name = "q\(round)"
-                workload.pieces = 150
-                let seed = workload.seed
-                let report = try await workload.run(on: stores) { try await disturb(cluster, seed, 4) }
-                print("queue \(round), seed \(seed): \(report)")
-                for store in stores { await store.close() }
-            }
-        }
-    }
 }

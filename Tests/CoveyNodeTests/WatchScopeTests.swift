@@ -6,7 +6,7 @@ import Synchronization
 import Testing
 
 /// A store that records the keys that its listings and watches return.
-private final class WatchedStore: Store {
+private final class WatchedStore: StoreWrapper {
     let base: any Store
     let received = Mutex<[String]>([])
 
@@ -26,13 +26,6 @@ private final class WatchedStore: Store {
         return page
     }
     func transact(_ transaction: Transaction) async throws -> TransactionResult { try await base.transact(transaction) }
-    func currentRevision() async throws -> Revision { try await base.currentRevision() }
-    func get(_ key: StoreKey) async throws -> StoreEntry? { try await base.get(key) }
-    func grantLease(seconds: Int) async throws -> Lease { try await base.grantLease(seconds: seconds) }
-    func keepAlive(_ lease: LeaseID) async throws { try await base.keepAlive(lease) }
-    func revokeLease(_ lease: LeaseID) async throws { try await base.revokeLease(lease) }
-    func compact(_ revision: Revision) async throws { try await base.compact(revision) }
-    func run() async throws { try await base.run() }
 }
 
 @Suite(.timeLimit(.minutes(10))) struct WatchScopeTests {

@@ -399,11 +399,11 @@ struct PublishedPortsTests {
 }
 
 /// A store on which somebody else does something right after a look.
-private final class OvertakenStore: Store {
-    private let inner: MemoryStore
+private final class OvertakenStore: StoreWrapper {
+    let base: any Store
     private let hook = Mutex<(@Sendable () async throws -> Void)?>(nil)
 
-    init(_ inner: MemoryStore) { self.inner = inner }
+    init(_ base: MemoryStore) { self.base = base }
 
     /// Does something once, after the next look at a range with a port in it.
     func whenLooked(_ body: @escaping @Sendable () async throws -> some Sendable) {
@@ -411,23 +411,13 @@ private final class OvertakenStore: Store {
     }
 
     func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
-        let page = try await inner.range(prefix, from: from, limit: limit, at: revision)
+        let page = try await base.range(prefix, from: from, limit: limit, at: revision)
         let due = prefix.text.contains("/port/") ? hook.withLock { $0.take() } : nil
         try await due?()
         return page
     }
 
-    func currentRevision() async throws -> Revision { try await inner.currentRevision() }
-    func get(_ key: StoreKey) async throws -> StoreEntry? { try await inner.get(key) }
     func transact(_ transaction: Transaction) async throws -> TransactionResult {
-        try await inner.transact(transaction)
+        try await base.transact(transaction)
     }
-    func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        try await inner.watch(prefix, from: revision)
-    }
-    func grantLease(seconds: Int) async throws -> Lease { try await inner.grantLease(seconds: seconds) }
-    func keepAlive(_ lease: LeaseID) async throws { try await inner.keepAlive(lease) }
-    func revokeLease(_ lease: LeaseID) async throws { try await inner.revokeLease(lease) }
-    func compact(_ revision: Revision) async throws { try await inner.compact(revision) }
-    func run() async throws { try await inner.run() }
 }

@@ -96,7 +96,7 @@ struct LinearizabilityTests {
 }
 
 /// A store with a fault put in on purpose.
-final class FaultyStore: Store {
+final class FaultyStore: StoreWrapper {
     enum Fault: CaseIterable {
         /// A change now and then is not told to watchers.
         case lostEvent
@@ -110,7 +110,7 @@ final class FaultyStore: Store {
         case staleRead
     }
 
-    private let inner = MemoryStore()
+    let base: any Store = MemoryStore()
     private let fault: Fault
     private let count = Mutex(0)
     private let stale = Mutex<[StoreKey: StoreEntry]>([:])
@@ -125,29 +125,23 @@ final class FaultyStore: Store {
         }
     }
 
-    func currentRevision() async throws -> Revision { try await inner.currentRevision() }
-
     func get(_ key: StoreKey) async throws -> StoreEntry? {
-        let now = try await inner.get(key)
+        let now = try await base.get(key)
         if isDue(.staleRead), let old = stale.withLock({ $0[key] }) { return old }
         if let now, fault == .staleRead { stale.withLock { $0[key] = $0[key] ?? now } }
         return now
     }
 
-    func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
-        try await inner.range(prefix, from: from, limit: limit, at: revision)
-    }
-
     func transact(_ transaction: Transaction) async throws -> TransactionResult {
         var transaction = transaction
         if !transaction.compares.isEmpty, isDue(.missingCompare, every: 5) { transaction.compares = [] }
-        let result = try await inner.transact(transaction)
-        if transaction.compares.isEmpty, isDue(.repeatedWrite) { return try await inner.transact(transaction) }
+        let result = try await base.transact(transaction)
+        if transaction.compares.isEmpty, isDue(.repeatedWrite) { return try await base.transact(transaction) }
         return result
     }
 
     func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        let answers = try await inner.watch(prefix, from: revision).makeAsyncIterator()
+        let answers = try await base.watch(prefix, from: revision).makeAsyncIterator()
         let again = Mutex<WatchAnswer?>(nil)
         return WatchStream { [self] in
             if let answer = again.withLock({ $0.take() }) { return answer }
@@ -158,9 +152,4 @@ final class FaultyStore: Store {
         }
     }
 
-    func grantLease(seconds: Int) async throws -> Lease { try await inner.grantLease(seconds: seconds) }
-    func keepAlive(_ lease: LeaseID) async throws { try await inner.keepAlive(lease) }
-    func revokeLease(_ lease: LeaseID) async throws { try await inner.revokeLease(lease) }
-    func compact(_ revision: Revision) async throws { try await inner.compact(revision) }
-    func run() async throws { try await inner.run() }
 }

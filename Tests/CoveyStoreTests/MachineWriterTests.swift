@@ -5,8 +5,8 @@ internal import Synchronization
 internal import Testing
 
 /// A store that runs a step between a caller's reads and its next write.
-private final class RacingStore: Store {
-    let base = MemoryStore()
+private final class RacingStore: StoreWrapper {
+    let base: any Store = MemoryStore()
     let beforeWrite = Mutex<(@Sendable () async throws -> Void)?>(nil)
 
     func transact(_ transaction: Transaction) async throws -> TransactionResult {
@@ -14,19 +14,6 @@ private final class RacingStore: Store {
         return try await base.transact(transaction)
     }
 
-    func currentRevision() async throws -> Revision { try await base.currentRevision() }
-    func get(_ key: StoreKey) async throws -> StoreEntry? { try await base.get(key) }
-    func range(_ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?) async throws -> RangePage {
-        try await base.range(prefix, from: from, limit: limit, at: revision)
-    }
-    func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        try await base.watch(prefix, from: revision)
-    }
-    func grantLease(seconds: Int) async throws -> Lease { try await base.grantLease(seconds: seconds) }
-    func keepAlive(_ lease: LeaseID) async throws { try await base.keepAlive(lease) }
-    func revokeLease(_ lease: LeaseID) async throws { try await base.revokeLease(lease) }
-    func compact(_ revision: Revision) async throws { try await base.compact(revision) }
-    func run() async throws { try await base.run() }
 }
 
 @Suite(.timeLimit(.minutes(10))) struct MachineWriterTests {

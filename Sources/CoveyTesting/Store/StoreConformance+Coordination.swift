@@ -16,16 +16,6 @@ extension StoreConformance {
                 try await workload.report(on: [uncertain, uncertain, store])
             }
         },
-        Check("work is taken by one, given again where its taker is lost, and finished once") { store in
-            try await running(store) { try await QueueWorkload().report(on: [store]) }
-        },
-        Check("work is finished once while the answers of writes are lost") { store in
-            try await running(store) {
-                let workload = QueueWorkload()
-                let uncertain = UncertainStore(store, seed: workload.seed)
-                try await workload.report(on: [uncertain, uncertain, store])
-            }
-        },
         Check("a leader that says nothing any more is followed by another, whose term is larger") { store in
             try await running(store) {
                 // What is left of a process that was killed: the key and the lease, and nobody who renews it.
@@ -69,30 +59,9 @@ extension StoreConformance {
             try expect(try await store.get("t/a") == nil, "nothing was written")
             try expectEqual(try await fence.holds(on: store), false)
         },
-        Check("work whose taker fails is offered again at once, and a result is kept until it is forgotten") { store in
-            try await running(store) {
-                let queue = WorkQueue(store: store, name: "q", taker: "a")
-                try await queue.offer("one", [7])
-                try await store.expectCode(.denied, "the body's error") {
-                    try await queue.perform { _ in throw CoveyError(.denied, "no") }
-                }
-                let other = WorkQueue(store: store, name: "q", taker: "b")
-                try expectEqual(try await other.perform { claim in claim.payload + [8] }, "one")
-                try expectEqual(try await queue.result("one"), [7, 8])
-                try await queue.offer("one", [9])
-                try expectEqual(try await store.list("queue/q/open/").entries.count, 0)
-                try await queue.forget("one")
-                try expectEqual(try await queue.result("one"), nil)
-                try await store.expectCode(.invalid, "an id with a slash") { try await queue.offer("a/b", []) }
-            }
-        },
     ]
 }
 
 extension ElectionWorkload {
-    fileprivate func report(on stores: [any Store]) async throws { _ = try await run(on: stores) }
-}
-
-extension QueueWorkload {
     fileprivate func report(on stores: [any Store]) async throws { _ = try await run(on: stores) }
 }

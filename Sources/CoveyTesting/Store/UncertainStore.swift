@@ -3,19 +3,19 @@ package import CoveyStore
 internal import Synchronization
 
 /// A store that loses the answers of some writes, and some writes, beyond what the one below it does.
-package final class UncertainStore: Store {
-    private let inner: any Store
+package final class UncertainStore: StoreWrapper {
+    package let base: any Store
     private let random: Mutex<SeededGenerator>
     private let perCent: Int
 
     /// Over a store.
     ///
     /// - Parameters:
-    ///   - inner: What answers.
+    ///   - base: What answers.
     ///   - seed: Repeats the choices.
     ///   - perCent: So many of a hundred writes are of unknown outcome; half of these happen.
-    package init(_ inner: any Store, seed: UInt64, perCent: Int = 20) {
-        self.inner = inner
+    package init(_ base: any Store, seed: UInt64, perCent: Int = 20) {
+        self.base = base
         random = Mutex(SeededGenerator(seed: seed))
         self.perCent = perCent
     }
@@ -31,34 +31,17 @@ package final class UncertainStore: Store {
         return result
     }
 
-    package func currentRevision() async throws -> Revision { try await inner.currentRevision() }
-
-    package func get(_ key: StoreKey) async throws -> StoreEntry? { try await inner.get(key) }
-
-    package func range(
-        _ prefix: StoreKey, from: StoreKey?, limit: Int?, at revision: Revision?
-    ) async throws -> RangePage { try await inner.range(prefix, from: from, limit: limit, at: revision) }
-
     package func transact(_ transaction: Transaction) async throws -> TransactionResult {
-        if transaction.isReadOnly { return try await inner.transact(transaction) }
-        return try await write { try await inner.transact(transaction) }
-    }
-
-    package func watch(_ prefix: StoreKey, from revision: Revision?) async throws -> WatchStream {
-        try await inner.watch(prefix, from: revision)
+        if transaction.isReadOnly { return try await base.transact(transaction) }
+        return try await write { try await base.transact(transaction) }
     }
 
     package func grantLease(seconds: Int) async throws -> Lease {
-        try await write { try await inner.grantLease(seconds: seconds) }
+        try await write { try await base.grantLease(seconds: seconds) }
     }
-
-    package func keepAlive(_ lease: LeaseID) async throws { try await inner.keepAlive(lease) }
 
     package func revokeLease(_ lease: LeaseID) async throws {
-        try await write { try await inner.revokeLease(lease) }
+        try await write { try await base.revokeLease(lease) }
     }
 
-    package func compact(_ revision: Revision) async throws { try await inner.compact(revision) }
-
-    package func run() async throws { try await inner.run() }
 }
