@@ -207,24 +207,14 @@ package final class APIServer: Sendable {
         _ transport: Transport, callers: CallerSource, extra: [any RegistrableRPCService] = []
     ) -> GRPCServer<Transport> {
         let chain = CallChain(
-            callers: callers, rules: MethodRules.table.merging(MethodRules.peers) { $1 },
+            callers: callers, rules: APIServices.rules.merging(PeerService.declaration.rules) { $1 },
             limiter: limiter, shutdown: shutdown, peers: context.peers, audit: audit, diskGate: diskGate,
             logger: logger)
-        let auditing: [any RegistrableRPCService] = audit.map { [AuditService(context: context, log: $0)] } ?? []
+        var services = extra + [HealthService(health), ReflectionService(descriptors)]
+        for service in APIServices.all { services.append(service.init(context: context)) }
+        if let audit { services.append(AuditService(context: context, log: audit)) }
         return GRPCServer(
-            transport: transport,
-            services: [
-                VirtualMachineService(context), ShellService(context), ConsoleService(context), ImageService(context),
-                RegistryService(context), KernelService(context),
-                CatalogService(context), VolumeService(context), NetworkService(context), SnapshotService(context),
-                PoolService(context), TaskService(context),
-                OperationService(context),
-                MonitoringService(context), NodeService(context), SystemService(context), StreamService(context),
-                EventService(context), HealthService(health),
-                ClusterService(context: context), ReflectionService(descriptors),
-                TenantService(repositories: context.repositories), AuthService(context: context),
-                TokenService(context: context), RoleService(context: context),
-            ] + auditing + extra, interceptors: [CallObserver(logger: logger), chain])
+            transport: transport, services: services, interceptors: [CallObserver(logger: logger), chain])
     }
 
     private var transportConfiguration: HTTP2ServerTransport.Posix.Config {

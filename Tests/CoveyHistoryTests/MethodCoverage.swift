@@ -46,7 +46,7 @@ enum MethodCoverage {
     ]
 
     static var mutating: Set<String> {
-        let methods = MethodRules.table.filter { $0.value.permissions.contains { $0.verb != .read } }.keys
+        let methods = APIServices.rules.filter { $0.value.permissions.contains { $0.verb != .read } }.keys
         return Set(methods.map { String($0.dropFirst("covey.v1.".count)) })
     }
 

@@ -14,8 +14,8 @@ import Testing
     func rules() throws {
         let methods = Set(try APIDescriptors().methods.map(\.path))
         #expect(methods.count > 30)
-        #expect(methods.subtracting(MethodRules.table.keys) == [])
-        #expect(Set(MethodRules.table.keys).subtracting(methods) == [])
+        #expect(methods.subtracting(APIServices.rules.keys) == [])
+        #expect(Set(APIServices.rules.keys).subtracting(methods) == [])
     }
 
     @Test("every request within a tenant carries it, and every mutation a request id")
@@ -26,7 +26,7 @@ import Testing
             "ImportSnapshotRequest", "UnpackRequest", "DialRequest", "OpenShellRequest",
         ]
         for method in try APIDescriptors().methods {
-            guard let rule = MethodRules.table[method.path], rule.scope == .tenant else { continue }
+            guard let rule = APIServices.rules[method.path], rule.scope == .tenant else { continue }
             let name = method.input.split(separator: ".").last.map { String($0) } ?? ""
             if wrapped.contains(name) { continue }
             #expect(method.inputFields.contains("tenant"), "\(method.path)")

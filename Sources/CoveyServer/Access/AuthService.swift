@@ -6,7 +6,21 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Auth`.
-struct AuthService: Covey_V1_Auth.SimpleServiceProtocol {
+struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Auth",
+        [
+            RPC("WhoAmI", MethodRule(.authenticated), .get("auth/whoami")),
+            RPC("Login", MethodRule(.authenticated).audited, .post("auth/login")),
+            RPC("Logout", MethodRule(.authenticated).audited, .post("auth/logout")),
+            RPC("Exchange", MethodRule(.authenticated).audited, .post("auth/exchange")),
+            RPC("CanI", MethodRule(.authenticated), .get("auth/can-i")),
+            RPC("ListPermissions", MethodRule(.authenticated), .get("auth/permissions")),
+            RPC("CreateLoginURL", MethodRule(.authenticated).audited, .post("auth/login-url")),
+            RPC("GetCA", MethodRule(.authenticated), .get("auth/ca")),
+            RPC("RotateCA", .clusterAdmin, .post("auth/rotate-ca")),
+        ], models: [ModelForm(Covey_V1_CallerIdentity.self, CallerIdentity.init)])
+
     let context: ServiceContext
 
     func whoAmI(request: Covey_V1_WhoAmIRequest, context call: ServerContext) -> Covey_V1_CallerIdentity {

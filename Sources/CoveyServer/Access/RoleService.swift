@@ -5,7 +5,17 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Roles`.
-struct RoleService: Covey_V1_Roles.SimpleServiceProtocol {
+struct RoleService: Covey_V1_Roles.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Roles",
+        [
+            RPC("Create", .tenantOrAll(.role, .create), .post("roles")),
+            RPC("List", .tenantOrAll(.role, .read), .get("roles")),
+            RPC("Delete", .tenantOrAll(.role, .delete), .delete("roles/{name}")),
+            RPC("Grant", .tenant((.role, .change)), .post("roles/{role}/grant")),
+            RPC("Revoke", .tenant((.role, .change)), .post("roles/{role}/revoke")),
+        ], models: [ModelForm(Covey_V1_Role.self, Role.init), ModelForm(Covey_V1_RoleGrant.self, RoleGrant.init)])
+
     let context: ServiceContext
     private var access: Access { context.repositories.access }
 

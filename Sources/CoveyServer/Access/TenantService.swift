@@ -5,8 +5,20 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Tenants`.
-struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol {
-    let repositories: Repositories
+struct TenantService: Covey_V1_Tenants.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Tenants",
+        [
+            RPC("Create", .cluster((.tenant, .create)), .post("tenants")),
+            RPC("Get", .tenant((.tenant, .read)), .get("tenants/{tenant}")),
+            RPC("List", .cluster((.tenant, .read)), .get("tenants")),
+            RPC("Delete", .cluster((.tenant, .delete)), .delete("tenants/{name}")),
+            RPC("SetQuota", .cluster((.tenant, .change)), .patch("tenants/{name}/quota")),
+            RPC("SetReach", .cluster((.tenant, .change), (.hostNetwork, .use)), .put("tenants/{name}/reach")),
+        ], models: [ModelForm(Covey_V1_TenantAccount.self, TenantAccount.init)])
+
+    let context: ServiceContext
+    private var repositories: Repositories { context.repositories }
     private var tenants: Tenants { repositories.tenants }
 
     func create(request: Covey_V1_CreateTenantRequest, context: ServerContext) async throws -> Covey_V1_TenantAccount {

@@ -6,7 +6,15 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Tokens`.
-struct TokenService: Covey_V1_Tokens.SimpleServiceProtocol {
+struct TokenService: Covey_V1_Tokens.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Tokens",
+        [
+            RPC("Create", .tenant((.token, .create)), .post("tokens")),
+            RPC("List", .tenantOrAll(.token, .read), .get("tokens")),
+            RPC("Delete", .tenantOrAll(.token, .delete), .delete("tokens/{name}")),
+        ], models: [ModelForm(Covey_V1_APIToken.self, APIToken.init)])
+
     private static let day = Duration.seconds(86400)
 
     let context: ServiceContext

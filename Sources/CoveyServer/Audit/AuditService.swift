@@ -8,6 +8,13 @@ internal import SwiftProtobuf
 
 /// `covey.v1.Audit`. A call from another node gets this node's log alone.
 struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Audit",
+        [
+            RPC("List", .tenantOrAll(.audit, .read), .get("audit")),
+            RPC("Verify", .cluster((.audit, .read)), .get("audit/verify")),
+        ], models: [ModelForm(Covey_V1_AuditEntry.self, AuditEntry.init)])
+
     private typealias Client = Covey_V1_Audit.Client<HTTP2ClientTransport.Posix>
 
     let context: ServiceContext

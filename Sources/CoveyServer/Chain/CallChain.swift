@@ -29,7 +29,7 @@ package struct CallChain: ServerInterceptor {
 
     /// Makes a chain. `elapsed` is the time since some fixed instant.
     package init(
-        callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limit: RateLimit,
+        callers: CallerSource, rules: [String: MethodRule] = APIServices.rules, limit: RateLimit,
         elapsed: @escaping @Sendable () -> Duration, shutdown: Latch, logger: Logger
     ) {
         self.init(
@@ -38,7 +38,7 @@ package struct CallChain: ServerInterceptor {
     }
 
     init(
-        callers: CallerSource, rules: [String: MethodRule] = MethodRules.table, limiter: CallLimiter,
+        callers: CallerSource, rules: [String: MethodRule] = APIServices.rules, limiter: CallLimiter,
         shutdown: Latch, peers: PeerPool? = nil, audit: AuditLog? = nil, diskGate: DiskGate? = nil, logger: Logger
     ) {
         self.audit = audit

@@ -6,7 +6,27 @@ internal import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Cluster`.
-struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol {
+struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Cluster",
+        [
+            RPC("Initialize", .clusterAdmin, .post("cluster/init")),
+            RPC("Join", .clusterAdmin, .post("cluster/join")),
+            RPC("Leave", .cluster((.node, .delete)), .post("cluster/leave")),
+            RPC("RemoveNode", .cluster((.node, .delete)), .delete("nodes/{name}")),
+            RPC("Status", .cluster((.node, .read)), .get("cluster")),
+            RPC("CheckPeers", .cluster((.node, .read)), .get("cluster/peers")),
+            RPC("Hold", .cluster((.node, .change)), .post("cluster/hold")),
+            RPC("RotateCA", .cluster((.node, .create)), .post("cluster/rotate-ca")),
+            RPC("CreateToken", .clusterAdmin, .post("cluster/tokens")),
+            RPC("ListTokens", .cluster((.node, .read)), .get("cluster/tokens")),
+            RPC("DeleteToken", .cluster((.node, .delete)), .delete("cluster/tokens/{id}")),
+        ],
+        models: [
+            ModelForm(Covey_V1_ClusterStatus.self, ClusterStatus.init),
+            ModelForm(Covey_V1_JoinToken.self, JoinToken.init),
+        ])
+
     let context: ServiceContext
     private var nodes: Nodes { context.repositories.nodes }
 

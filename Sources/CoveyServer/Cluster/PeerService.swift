@@ -10,6 +10,17 @@ internal import SwiftProtobuf
 
 /// `covey.peer.Peers`, which is served only to nodes.
 struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
+    static let declaration = ServiceDeclaration(
+        "covey.peer.Peers",
+        [
+            RPC("GetCAKey", MethodRule(.nodes)),
+            RPC("PrepareMachine", MethodRule(.nodes)),
+            RPC("PutCopy", MethodRule(.nodes)),
+            RPC("MigrateLive", MethodRule(.nodes)),
+            RPC("ListFiles", MethodRule(.nodes)),
+            RPC("ReadFile", MethodRule(.nodes)),
+        ])
+
     let nodes: Nodes
     let host: any ClusterHost
     let artifacts: any ArtifactSource

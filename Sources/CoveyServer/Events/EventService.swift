@@ -4,11 +4,15 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Events`: what happened.
-package struct EventService: Covey_V1_Events.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct EventService: Covey_V1_Events.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Events",
+        [
+            RPC("List", .tenant((.event, .read)), .get("events")),
+            RPC("Watch", .tenant((.event, .read)), .get("watch/events", .events)),
+        ], models: [ModelForm(Covey_V1_Event.self, Event.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func list(
         request: Covey_V1_ListEventsRequest, context call: ServerContext

@@ -5,11 +5,18 @@ package import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Operations`.
-package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Operations",
+        [
+            RPC("Get", .tenant((.operation, .read)), .get("operations/{id}")),
+            RPC("List", .tenant((.operation, .read)), .get("operations")),
+            RPC("Watch", .tenant((.operation, .read)), .get("watch/operations/{id}", .events)),
+            RPC("Cancel", .tenant((.operation, .change)), .post("operations/{id}/cancel")),
+        ],
+        models: [ModelForm(Covey_V1_Error.self, CoveyError.init), ModelForm(Covey_V1_Operation.self, Operation.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func get(
         request: Covey_V1_GetOperationRequest, context call: ServerContext

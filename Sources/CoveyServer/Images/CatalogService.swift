@@ -3,11 +3,14 @@ internal import CoveyModel
 package import GRPCCore
 
 /// `covey.v1.Catalogs`.
-package struct CatalogService: Covey_V1_Catalogs.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct CatalogService: Covey_V1_Catalogs.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Catalogs",
+        [
+            RPC("List", .tenant((.image, .read)), .get("catalog"))
+        ], models: [ModelForm(Covey_V1_CatalogEntry.self, CatalogEntry.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func list(
         request: Covey_V1_ListCatalogEntriesRequest, context call: ServerContext

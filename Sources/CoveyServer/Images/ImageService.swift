@@ -4,13 +4,25 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Images`.
-package struct ImageService: Covey_V1_Images.SimpleServiceProtocol {
+package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Images",
+        [
+            RPC("Build", .tenant((.image, .create)), .post("build/image")),
+            RPC("Get", .tenant((.image, .read)), .get("images/{name}")),
+            RPC("List", .tenant((.image, .read)), .get("images")),
+            RPC("Register", .tenant((.image, .create)), .post("import/image", .upload)),
+            RPC("Promote", .tenant((.image, .create), (.vm, .use)), .post("vms/{machine}/promote")),
+            RPC("PullEntry", .tenant((.image, .create)), .post("catalog/pull")),
+            RPC("Delete", .tenant((.image, .delete)), .delete("images/{name}")),
+            RPC("Tag", .tenant((.image, .create), (.image, .read)), .post("images/{image}/tag")),
+            RPC("Prune", .tenant((.image, .delete)), .post("prune/images")),
+            RPC("Share", .cluster((.image, .change)), .post("images/{name}/share")),
+        ], models: [ModelForm(Covey_V1_Image.self, Image.init), ModelForm(Covey_V1_PrunedItem.self, PrunedItem.init)])
+
     private static let standardSuite = "bookworm"
 
     let context: ServiceContext
-
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
 
     package func build(
         request: Covey_V1_BuildImageRequest, context call: ServerContext

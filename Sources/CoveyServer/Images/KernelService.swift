@@ -6,13 +6,21 @@ internal import FoundationEssentials
 package import GRPCCore
 
 /// `covey.v1.Kernels`.
-package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol {
+package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Kernels",
+        [
+            RPC("ImportKernel", .tenant((.kernel, .create)), .post("import/kernel", .upload)),
+            RPC("Get", .tenant((.kernel, .read)), .get("kernels/{name}")),
+            RPC("List", .tenant((.kernel, .read)), .get("kernels")),
+            RPC("Delete", .tenant((.kernel, .delete)), .delete("kernels/{name}")),
+            RPC("SetDefault", .tenant((.kernel, .change)), .post("kernels/{name}/default")),
+            RPC("Share", .cluster((.kernel, .change)), .post("kernels/{name}/share")),
+        ], models: [ModelForm(Covey_V1_Kernel.self, Kernel.init)])
+
     private static let debian = "debian"
 
-    private let context: ServiceContext
-
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func importKernel(
         request: RPCAsyncSequence<Covey_V1_ImportKernelRequest, any Error>, context call: ServerContext

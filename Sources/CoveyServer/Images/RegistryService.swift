@@ -7,11 +7,16 @@ package import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Registries`.
-package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Registries",
+        [
+            RPC("Pull", .tenant((.image, .create)), .post("images")),
+            RPC("Export", .tenant((.image, .use)), .get("images/{name}/export", .download)),
+            RPC("CheckLogin", .tenant((.image, .use)), .post("registries/check-login")),
+        ])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func pull(
         request: Covey_V1_PullImageRequest, context call: ServerContext

@@ -4,11 +4,43 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.VirtualMachines`: writes what is wanted of machines and reads what was seen.
-package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProtocol {
-    let context: ServiceContext
+package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.VirtualMachines",
+        [
+            RPC("Create", .tenant((.vm, .create)), .post("vms")),
+            RPC("Get", .tenant((.vm, .read)), .get("vms/{name}")),
+            RPC("List", .tenant((.vm, .read)), .get("vms")),
+            RPC("Watch", .tenant((.vm, .read)), .get("watch/vms", .events)),
+            RPC("Start", .tenant((.vm, .change)), .post("vms/{name}/start")),
+            RPC("Stop", .tenant((.vm, .change)), .post("vms/{name}/stop")),
+            RPC("Kill", .tenant((.vm, .change)), .post("vms/{name}/kill")),
+            RPC("Restart", .tenant((.vm, .change)), .post("vms/{name}/restart")),
+            RPC("Pause", .tenant((.vm, .change)), .post("vms/{name}/pause")),
+            RPC("Migrate", .tenant((.vm, .change)), .post("vms/{name}/migrate")),
+            RPC("Suspend", .tenant((.vm, .change)), .post("vms/{name}/suspend")),
+            RPC("Resume", .tenant((.vm, .change)), .post("vms/{name}/resume")),
+            RPC("Delete", .tenant((.vm, .delete)), .delete("vms/{name}")),
+            RPC("Exec", .tenant((.vm, .use)), .post("vms/{name}/exec", .command), .get("vms/{name}/terminal", .socket)),
+            RPC("Attach", .tenant((.vm, .use)), .get("vms/{name}/attach", .socket)),
+            RPC("ListExecs", .tenant((.vm, .read)), .get("vms/{name}/execs")),
+            RPC("Logs", .tenant((.vm, .use)), .get("vms/{name}/logs", .logs)),
+            RPC("Update", .tenant((.vm, .change), (.vm, .use)), .patch("vms/{name}")),
+            RPC("Clone", .tenant((.vm, .create), (.vm, .use)), .post("vms/{name}/clone")),
+            RPC("Fork", .tenant((.vm, .create), (.vm, .use)), .post("vms/{name}/fork")),
+            RPC("Rename", .tenant((.vm, .change)), .post("vms/{name}/rename")),
+            RPC("ListPorts", .tenant((.vm, .read)), .get("vms/{name}/ports")),
+            RPC("SignalExec", .tenant((.vm, .use)), .post("vms/{name}/execs/{exec}/signal")),
+            RPC("GetFigures", .tenant((.vm, .read)), .get("stats")),
+        ],
+        models: [
+            ModelForm(Covey_V1_Exec.self, ExecRecord.init), ModelForm(Covey_V1_FieldChange.self, FieldChange.init),
+            ModelForm(Covey_V1_ListeningPort.self, ListeningPort.init),
+            ModelForm(Covey_V1_MachineUse.self, MachineUse.init),
+            ModelForm(Covey_V1_VirtualMachine.self, VirtualMachine.init),
+        ])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func create(
         request: Covey_V1_CreateVirtualMachineRequest, context call: ServerContext

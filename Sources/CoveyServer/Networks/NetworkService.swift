@@ -5,11 +5,18 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Networks`.
-package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Networks",
+        [
+            RPC("Create", .tenant((.network, .create)), .post("networks")),
+            RPC("Get", .tenant((.network, .read)), .get("networks/{name}")),
+            RPC("List", .tenant((.network, .read)), .get("networks")),
+            RPC("Update", .tenant((.network, .change)), .patch("networks/{name}")),
+            RPC("Delete", .tenant((.network, .delete)), .delete("networks/{name}")),
+        ], models: [ModelForm(Covey_V1_Network.self, Network.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func create(
         request: Covey_V1_CreateNetworkRequest, context call: ServerContext

@@ -4,14 +4,17 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Consoles`.
-package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol {
+package struct ConsoleService: Covey_V1_Consoles.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Consoles",
+        [
+            RPC("Open", .tenant((.vm, .use)), .get("vms/{name}/console", .socket))
+        ])
+
     private static let usual: Int64 = 64 << 10
     private static let longestName = 128
 
-    private let context: ServiceContext
-
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func open(
         request: RPCAsyncSequence<Covey_V1_ConsoleRequest, any Error>, response: RPCWriter<Covey_V1_ConsoleResponse>,

@@ -3,13 +3,19 @@ internal import CoveyModel
 package import GRPCCore
 
 /// `covey.v1.Shells`: ssh into machines.
-package struct ShellService: Covey_V1_Shells.SimpleServiceProtocol {
+package struct ShellService: Covey_V1_Shells.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Shells",
+        [
+            RPC("Open", .tenant((.vm, .use)), .get("vms/{name}/ssh", .socket))
+        ])
+
     let machines: VirtualMachineService
 
     private var context: ServiceContext { machines.context }
 
     /// The service over what all stand on.
-    package init(_ context: ServiceContext) { machines = VirtualMachineService(context) }
+    init(context: ServiceContext) { machines = VirtualMachineService(context: context) }
 
     package func open(
         request: RPCAsyncSequence<Covey_V1_OpenShellRequest, any Error>, response: RPCWriter<Covey_V1_ExecResponse>,

@@ -3,15 +3,24 @@ internal import CoveyModel
 package import GRPCCore
 
 /// `covey.v1.Streams`: files and connections of machines.
-package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol {
+package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Streams",
+        [
+            RPC(
+                "Pack", .tenant((.vm, .use)), .get("vms/{name}/file", .fileDownload),
+                .get("vms/{name}/archive", .download)),
+            RPC(
+                "Unpack", .tenant((.vm, .use)), .put("vms/{name}/file", .fileUpload),
+                .put("vms/{name}/archive", .upload)),
+            RPC("Dial", .tenant((.vm, .use)), .get("vms/{name}/dial", .socket)),
+        ])
+
     /// Bytes of a path.
     private static let largestPath = 64 << 10
 
-    private let context: ServiceContext
-    private var machines: VirtualMachineService { VirtualMachineService(context) }
-
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
+    private var machines: VirtualMachineService { VirtualMachineService(context: context) }
 
     package func pack(
         request: Covey_V1_PackRequest, response: RPCWriter<Covey_V1_PackResponse>, context call: ServerContext

@@ -4,11 +4,19 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Pools`.
-package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Pools",
+        [
+            RPC("Create", .tenant((.pool, .create), (.snapshot, .use), (.vm, .create)), .post("pools")),
+            RPC("Get", .tenant((.pool, .read)), .get("pools/{name}")),
+            RPC("List", .tenant((.pool, .read)), .get("pools")),
+            RPC("Resize", .tenant((.pool, .change), (.vm, .create)), .post("pools/{name}/resize")),
+            RPC("Delete", .tenant((.pool, .delete)), .delete("pools/{name}")),
+            RPC("Take", .tenant((.pool, .use), (.vm, .create)), .post("pools/{name}/take")),
+        ], models: [ModelForm(Covey_V1_Pool.self, Pool.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func create(
         request: Covey_V1_CreatePoolRequest, context call: ServerContext

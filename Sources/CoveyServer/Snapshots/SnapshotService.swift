@@ -4,11 +4,27 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Snapshots`.
-package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol {
-    let context: ServiceContext
+package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Snapshots",
+        [
+            RPC("Create", .tenant((.snapshot, .create), (.vm, .use)), .post("snapshots")),
+            RPC("Get", .tenant((.snapshot, .read)), .get("snapshots/{name}")),
+            RPC("List", .tenant((.snapshot, .read)), .get("snapshots")),
+            RPC("Delete", .tenant((.snapshot, .delete)), .delete("snapshots/{name}")),
+            RPC("Restore", .tenant((.snapshot, .use)), .post("snapshots/{name}/restore")),
+            RPC(
+                "Schedule", .tenant((.snapshot, .create), (.snapshot, .delete), (.vm, .use)),
+                .put("vms/{machine}/snapshot-schedule")),
+            RPC("Export", .tenant((.snapshot, .use)), .get("snapshots/{name}/export", .download)),
+            RPC(
+                "Replicate", .tenant((.snapshot, .create), (.snapshot, .use)),
+                .post("snapshots/{name}/replicate", .events)),
+            RPC(
+                "ImportSnapshot", .tenant((.snapshot, .create), (.hostMemory, .use)), .post("import/snapshot", .upload)),
+        ], models: [ModelForm(Covey_V1_Snapshot.self, Snapshot.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func create(
         request: Covey_V1_CreateSnapshotRequest, context call: ServerContext

@@ -51,6 +51,13 @@ package final class HealthStatus: Sendable {
 
 /// `grpc.health.v1.Health`. Source: gRPC's health checking protocol.
 package struct HealthService: Grpc_Health_V1_Health.SimpleServiceProtocol {
+    static let declaration = ServiceDeclaration(
+        "grpc.health.v1.Health",
+        [
+            RPC("Check", MethodRule(.anybody)),
+            RPC("Watch", MethodRule(.authenticated)),
+        ])
+
     private let status: HealthStatus
 
     /// The service over a status.

@@ -5,11 +5,27 @@ internal import CoveySystem
 package import GRPCCore
 
 /// `covey.v1.Monitoring`.
-package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Monitoring",
+        [
+            RPC("Version", MethodRule(.authenticated), .get("version")),
+            RPC("NodeFacts", .cluster((.node, .read)), .get("system/node")),
+            RPC("ListNodes", .cluster((.node, .read)), .get("nodes")),
+            RPC("NodeHistory", .cluster((.node, .read)), .get("nodes/{name}/history")),
+            RPC("MachineHistory", .tenant((.vm, .read)), .get("vms/{name}/history")),
+            RPC("Usage", .cluster((.node, .read)), .get("system/disk-usage")),
+            RPC("Leaks", .cluster((.node, .read), (.vm, .read)), .get("system/leaks")),
+            RPC("PurgeLeak", .cluster((.node, .delete)), .delete("system/leaks/{id}")),
+            RPC("RecoverLeak", .clusterAdmin, .post("system/leaks/{id}/recover")),
+        ],
+        models: [
+            ModelForm(Covey_V1_DiskUsage.self, DiskUsage.init), ModelForm(Covey_V1_Leak.self, Leak.init),
+            ModelForm(Covey_V1_Node.self, Node.init), ModelForm(Covey_V1_UsageSample.self, UsageSample.init),
+            ModelForm(Covey_V1_VersionResponse.self, DaemonVersion.init),
+        ])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func version(
         request: Covey_V1_VersionRequest, context call: ServerContext

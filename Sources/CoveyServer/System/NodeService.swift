@@ -4,11 +4,19 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Nodes`.
-package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Nodes",
+        [
+            RPC("Update", .cluster((.node, .change)), .patch("nodes/{name}")),
+            RPC("Drain", .cluster((.node, .change), (.vm, .change)), .post("nodes/{name}/drain", .events)),
+            RPC("Explain", .tenant((.vm, .read)), .get("vms/{name}/placement")),
+        ],
+        models: [
+            ModelForm(Covey_V1_DrainStep.self, DrainStep.init), ModelForm(Covey_V1_NodeVerdict.self, NodeVerdict.init),
+        ])
 
-    /// Creates the service.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func update(
         request: Covey_V1_UpdateNodeRequest, context call: ServerContext
@@ -36,7 +44,7 @@ package struct NodeService: Covey_V1_Nodes.SimpleServiceProtocol {
     package func explain(
         request: Covey_V1_ExplainPlacementRequest, context call: ServerContext
     ) async throws -> Covey_V1_ExplainPlacementResponse {
-        let machine = try await VirtualMachineService(context).machine(request.tenant, request.name)
+        let machine = try await context.machine(request.tenant, request.name)
         var response = Covey_V1_ExplainPlacementResponse()
         if machine.status.node == nil || machine.status.unscheduled != nil && machine.status.phase == .pending {
             response.nodes = try await context.verdicts(on: machine).map { Covey_V1_NodeVerdict($0) }

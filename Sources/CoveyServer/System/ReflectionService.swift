@@ -4,6 +4,12 @@ package import GRPCCore
 
 /// `grpc.reflection.v1.ServerReflection`. Source: gRPC's server reflection protocol.
 package struct ReflectionService: Grpc_Reflection_V1_ServerReflection.SimpleServiceProtocol {
+    static let declaration = ServiceDeclaration(
+        "grpc.reflection.v1.ServerReflection",
+        [
+            RPC("ServerReflectionInfo", MethodRule(.authenticated))
+        ])
+
     private let descriptors: APIDescriptors
 
     /// The service over what the API consists of.

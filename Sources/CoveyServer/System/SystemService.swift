@@ -6,12 +6,19 @@ package import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.System`.
-package struct SystemService: Covey_V1_System.SimpleServiceProtocol {
+package struct SystemService: Covey_V1_System.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.System",
+        [
+            RPC("Backup", .clusterAdmin, .get("system/backup", .download)),
+            RPC("GetLogLevel", .cluster((.node, .read)), .get("system/log-level")),
+            RPC("SetLogLevel", .cluster((.node, .change)), .put("system/log-level")),
+            RPC("RecentLog", .cluster((.node, .use)), .get("system/log")),
+            RPC("Shutdown", .cluster((.node, .use), (.vm, .change)), .post("system/shutdown", .events)),
+        ], models: [ModelForm(Covey_V1_LogSetting.self, LogSetting.init)])
+
     private static let chunk = 256 << 10
     let context: ServiceContext
-
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
 
     package func backup(
         request: Covey_V1_BackupRequest, response: RPCWriter<Covey_V1_BackupResponse>, context call: ServerContext

@@ -5,12 +5,24 @@ package import GRPCCore
 internal import SwiftProtobuf
 
 /// `covey.v1.Tasks`.
-package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol {
-    private let context: ServiceContext
-    private var tasks: Tasks { context.repositories.tasks }
+package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Tasks",
+        [
+            RPC("Submit", .tenant((.task, .create), (.vm, .create)), .post("tasks")),
+            RPC("Get", .tenant((.task, .read)), .get("tasks/{name}")),
+            RPC("List", .tenant((.task, .read)), .get("tasks")),
+            RPC("Watch", .tenant((.task, .read)), .get("watch/tasks/{name}", .events)),
+            RPC("Count", .tenant((.task, .read)), .get("task-counts")),
+            RPC("Logs", .tenant((.task, .use)), .get("tasks/{name}/logs", .logs)),
+            RPC("Download", .tenant((.task, .use)), .get("tasks/{name}/archive", .download)),
+            RPC("Cancel", .tenant((.task, .change)), .post("tasks/{name}/cancel")),
+            RPC("Retry", .tenant((.task, .change), (.vm, .create)), .post("tasks/{name}/retry")),
+            RPC("Delete", .tenant((.task, .delete)), .delete("tasks/{name}")),
+        ], models: [ModelForm(Covey_V1_Task.self, BatchTask.init)])
 
-    /// Creates the service.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
+    private var tasks: Tasks { context.repositories.tasks }
 
     package func submit(request: Covey_V1_SubmitTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task
     {

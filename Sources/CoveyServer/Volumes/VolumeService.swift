@@ -4,11 +4,21 @@ internal import CoveyStore
 package import GRPCCore
 
 /// `covey.v1.Volumes`.
-package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol {
-    private let context: ServiceContext
+package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Volumes",
+        [
+            RPC("Create", .tenant((.volume, .create)), .post("volumes")),
+            RPC("Get", .tenant((.volume, .read)), .get("volumes/{name}")),
+            RPC("List", .tenant((.volume, .read)), .get("volumes")),
+            RPC("Delete", .tenant((.volume, .delete)), .delete("volumes/{name}")),
+            RPC("Resize", .tenant((.volume, .change)), .post("volumes/{name}/resize")),
+            RPC("Snapshot", .tenant((.volume, .create), (.volume, .use)), .post("volumes/{name}/snapshot")),
+            RPC("Attach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/attach")),
+            RPC("Detach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/detach")),
+        ], models: [ModelForm(Covey_V1_Volume.self, Volume.init)])
 
-    /// The service over what all stand on.
-    package init(_ context: ServiceContext) { self.context = context }
+    let context: ServiceContext
 
     package func create(
         request: Covey_V1_CreateVolumeRequest, context call: ServerContext

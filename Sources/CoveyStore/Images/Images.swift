@@ -109,3 +109,5 @@ package struct Images: Sendable {
     /// The images of a tenant, or of all (nil), and their changes.
     package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Image> { table.watch(tenant) }
 }
+
+extension Repositories { package var images: Images { Images(core) } }

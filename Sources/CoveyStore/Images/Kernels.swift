@@ -143,3 +143,5 @@ package struct Kernels: Sendable {
         draft.replace(loaded.specEntry, try Kernel.specFormat.encode(loaded.record, over: loaded.specEntry.value))
     }
 }
+
+extension Repositories { package var kernels: Kernels { Kernels(core) } }

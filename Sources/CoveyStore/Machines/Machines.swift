@@ -302,3 +302,5 @@ extension MachineStatus {
         ports = spec.ports.map(\.description)
     }
 }
+
+extension Repositories { package var machines: Machines { Machines(core) } }

@@ -158,3 +158,5 @@ package struct Networks: Sendable {
     /// The networks of a tenant, or of all (nil), and their changes.
     package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Network> { table.watch(tenant) }
 }
+
+extension Repositories { package var networks: Networks { Networks(core) } }

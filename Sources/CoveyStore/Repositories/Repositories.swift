@@ -4,89 +4,51 @@ package import CoveyModel
 ///
 /// A class, because every service and controller holds it, and a struct is copied field by field.
 package final class Repositories: Sendable {
-    /// Machines.
-    package let machines: Machines
-    /// Images.
-    package let images: Images
-    /// Kernels.
-    package let kernels: Kernels
-    /// Volumes.
-    package let volumes: Volumes
-    /// Snapshots of machines.
-    package let snapshots: Snapshots
-    /// Pools of machines that wait.
-    package let pools: Pools
-    /// Tasks, as users see them.
-    package let tasks: Tasks
-    /// Tasks, as their controller sees them.
-    package let taskQueue: TaskQueue
-    /// Networks.
-    package let networks: Networks
-    /// Where the VMs of a cluster are on their networks.
-    package let endpoints: Endpoints
-    /// Ports that every node forwards.
-    package let clusterPorts: ClusterPortClaims
-    /// Operations.
-    package let operations: Operations
-    /// Events: what happened.
-    package let events: Events
-    /// Tenants and their quotas.
-    package let tenants: Tenants
-    /// Roles, tokens and grants.
-    package let access: Access
-    /// Nodes.
-    package let nodes: Nodes
-    /// Runs of machines: intents and tombstones.
-    package let runs: Runs
-    /// The queue of VMs that wait for a node or for capacity.
-    package let placements: Placements
-    /// Tokens with which nodes join.
-    package let joinTokens: JoinTokens
-    /// The nodes' certificates.
-    package let trust: NodeTrust
-    /// Heartbeats, and fenced nodes.
-    package let fencing: Fencing
-    /// Changes of a VM's node.
-    package let moves: Moves
-    /// Live migrations, as their targets see them.
-    package let takeovers: Takeovers
+    let core: RepositoryCore
 
     /// The store, for what is beside records: its revision, compaction, its own work.
     package let store: any Store
 
     /// The wall clock that stamps the records.
-    package var now: @Sendable () -> Timestamp { machines.core.now }
+    package var now: @Sendable () -> Timestamp { core.now }
+    /// Tasks, as their controller sees them.
+    package var taskQueue: TaskQueue { TaskQueue(core: core) }
+    /// Where the VMs of a cluster are on their networks.
+    package var endpoints: Endpoints { Endpoints(core: core) }
+    /// Ports that every node forwards.
+    package var clusterPorts: ClusterPortClaims { ClusterPortClaims(core: core) }
+    /// Operations.
+    package var operations: Operations { Operations(core) }
+    /// Events: what happened.
+    package var events: Events { Events(core: core) }
+    /// Tenants and their quotas.
+    package var tenants: Tenants { Tenants(core: core) }
+    /// Roles, tokens and grants.
+    package var access: Access { Access(core: core) }
+    /// Nodes.
+    package var nodes: Nodes { Nodes(core: core) }
+    /// Runs of machines: intents and tombstones.
+    package var runs: Runs { Runs(core) }
+    /// The queue of VMs that wait for a node or for capacity.
+    package var placements: Placements { Placements(core: core) }
+    /// Tokens with which nodes join.
+    package var joinTokens: JoinTokens { JoinTokens(core: core) }
+    /// The nodes' certificates.
+    package var trust: NodeTrust { NodeTrust(core: core) }
+    /// Heartbeats, and fenced nodes.
+    package var fencing: Fencing { Fencing(core: core) }
+    /// Changes of a VM's node.
+    package var moves: Moves { Moves(core: core) }
+    /// Live migrations, as their targets see them.
+    package var takeovers: Takeovers { Takeovers(core: core) }
 
     private init(_ core: RepositoryCore, over store: any Store) {
-        machines = Machines(core)
-        images = Images(core)
-        kernels = Kernels(core)
-        volumes = Volumes(core)
-        snapshots = Snapshots(core)
-        pools = Pools(core)
-        tasks = Tasks(core: core)
-        taskQueue = TaskQueue(core: core)
-        networks = Networks(core)
-        operations = Operations(core)
-        nodes = Nodes(core: core)
-        events = Events(core: core)
-        runs = Runs(core)
-        endpoints = Endpoints(core: core)
-        clusterPorts = ClusterPortClaims(core: core)
-        joinTokens = JoinTokens(core: core)
-        trust = NodeTrust(core: core)
-        fencing = Fencing(core: core)
-        moves = Moves(core: core)
-        takeovers = Takeovers(core: core)
-        placements = Placements(core: core)
-        tenants = Tenants(core: core)
-        access = Access(core: core)
-        self.store = store
+        (self.core, self.store) = (core, store)
     }
 
     /// The same records, written only while a leader is in office.
     package func fenced(by leadership: Leadership) -> Repositories {
-        let core = machines.core
+        let core = core
         let fenced = core.intercepting { try await leadership.fence.transact($0, on: core.store) }
         return Repositories(fenced, over: fenced.store)
     }

@@ -197,3 +197,5 @@ extension PoolClaim {
         return ["\(removeWhenStopped)"] + options.sorted() + command
     }
 }
+
+extension Repositories { package var pools: Pools { Pools(core) } }

@@ -278,3 +278,5 @@ extension VirtualMachine {
         }
     }
 }
+
+extension Repositories { package var snapshots: Snapshots { Snapshots(core) } }

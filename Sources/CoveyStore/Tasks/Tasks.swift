@@ -186,3 +186,5 @@ package struct Tasks: Sendable {
         }
     }
 }
+
+extension Repositories { package var tasks: Tasks { Tasks(core: core) } }

@@ -116,3 +116,5 @@ package struct Volumes: Sendable {
         return (changed.resource, changed.operation)
     }
 }
+
+extension Repositories { package var volumes: Volumes { Volumes(core) } }

@@ -30,10 +30,11 @@ struct EveryMethodTests {
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
         "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks",
     ]
-    private static let forNodes = MethodRules.peers.keys.map { $0.split(separator: "/").map(String.init) }.map {
-        APIDescriptors.Method(
-            service: $0[0], name: $0[1], input: "", inputFields: [], clientStreaming: true, serverStreaming: true)
-    }
+    private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
+        .map {
+            APIDescriptors.Method(
+                service: $0[0], name: $0[1], input: "", inputFields: [], clientStreaming: true, serverStreaming: true)
+        }
 
     private static func allows(_ role: String, _ method: APIDescriptors.Method) -> Bool {
         let service = String(method.service.split(separator: ".").last ?? "")
@@ -118,7 +119,7 @@ struct EveryMethodTests {
     @Test("every RPC has an HTTP route")
     func routes() {
         let own = descriptors.methods.map(\.path).filter { $0.hasPrefix("covey.v1.") }
-        #expect(Set(Routes.all.map { "covey.v1.\($0.rpc)" }) == Set(own))
+        #expect(Set(APIServices.routes.map { "covey.v1.\($0.rpc)" }) == Set(own))
     }
 
     @Test("without a valid credential only the health check answers")

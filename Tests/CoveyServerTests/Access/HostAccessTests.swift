@@ -103,7 +103,7 @@ struct HostAccessTests {
 
     @Test("every method has a row")
     func complete() {
-        let methods = MethodRules.table.keys.filter { $0.hasPrefix("covey.v1.") }
+        let methods = APIServices.rules.keys.filter { $0.hasPrefix("covey.v1.") }
         #expect(Set(Self.table.map { "covey.v1.\($0.method)" }).symmetricDifference(methods) == [])
     }
 

@@ -64,7 +64,7 @@ final class OpenAPIDocument: Sendable {
     private func operation(_ endpoint: Endpoint, _ schemas: MessageSchemas) -> PrintedValue {
         let (route, rpc) = (endpoint.route, endpoint.rpc.descriptor)
         let variant = [.command: "Command", .fileDownload: "File", .fileUpload: "File"][route.form] ?? ""
-        let needs = MethodRules.table[rpc.fullyQualifiedMethod]?.permissions ?? []
+        let needs = APIServices.rules[rpc.fullyQualifiedMethod]?.permissions ?? []
         let permissions = needs.count > 4 ? "the role cluster-admin" : needs.map(\.description).joined(separator: ", ")
         let description = [
             route.form == .command ? endpoint.request.comment : endpoint.rpc.comment,

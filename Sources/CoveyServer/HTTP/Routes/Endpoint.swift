@@ -23,7 +23,7 @@ struct Endpoint: Sendable {
     let options: [Option]
     private let segments: [String]
 
-    static func all(_ types: APITypes) throws -> [Endpoint] { try Routes.all.map { try Endpoint($0, types) } }
+    static func all(_ types: APITypes) throws -> [Endpoint] { try APIServices.routes.map { try Endpoint($0, types) } }
 
     private init(_ route: Route, _ types: APITypes) throws {
         (self.route, rpc) = (route, try types.method(route.rpc))

@@ -22,27 +22,27 @@ struct Route: Sendable {
     let method: HTTPRequest.Method
     /// A segment in braces stands for the request's field of that name.
     let path: String
-    /// Such as `Images/Get`.
-    let rpc: String
+    /// Such as `Images/Get`. The ``ServiceDeclaration`` sets it.
+    var rpc = ""
     let form: Form
 
-    static func get(_ path: String, _ rpc: String, _ form: Form = .json) -> Route {
-        Route(method: .get, path: path, rpc: rpc, form: form)
+    static func get(_ path: String, _ form: Form = .json) -> Route {
+        Route(method: .get, path: path, form: form)
     }
 
-    static func post(_ path: String, _ rpc: String, _ form: Form = .json) -> Route {
-        Route(method: .post, path: path, rpc: rpc, form: form)
+    static func post(_ path: String, _ form: Form = .json) -> Route {
+        Route(method: .post, path: path, form: form)
     }
 
-    static func put(_ path: String, _ rpc: String, _ form: Form = .json) -> Route {
-        Route(method: .put, path: path, rpc: rpc, form: form)
+    static func put(_ path: String, _ form: Form = .json) -> Route {
+        Route(method: .put, path: path, form: form)
     }
 
-    static func patch(_ path: String, _ rpc: String) -> Route {
-        Route(method: .patch, path: path, rpc: rpc, form: .json)
+    static func patch(_ path: String) -> Route {
+        Route(method: .patch, path: path, form: .json)
     }
 
-    static func delete(_ path: String, _ rpc: String) -> Route {
-        Route(method: .delete, path: path, rpc: rpc, form: .json)
+    static func delete(_ path: String) -> Route {
+        Route(method: .delete, path: path, form: .json)
     }
 }
