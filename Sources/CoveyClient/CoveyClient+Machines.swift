@@ -26,12 +26,18 @@ package struct Mutation<Subject: Sendable>: Sendable {
 extension CoveyClient {
     /// Asks for a machine; a dry run only checks the request, and answers with the machine as it would be made.
     package func createMachine(
-        _ request: MachineRequest, dryRun: Bool = false, requestID: String = requestID()
+        _ request: MachineRequest, steps: RunSteps = RunSteps(), dryRun: Bool = false, requestID: String = requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_CreateVirtualMachineRequest(request, tenant: tenant, requestID: requestID)
-        message.dryRun = dryRun
-        let wanted = message
-        return try await mutate { try await machines.create(wanted, options: options) }
+        (message.steps, message.dryRun) = (steps, dryRun)
+        return try await mutate { [message] in try await machines.create(message, options: options(for: steps)) }
+    }
+
+    /// Waits for the exit code of a VM's command. By id, it also works after the VM's deletion.
+    package func waitForExit(_ name: String) async throws -> Int32 {
+        var message = Covey_V1_GetVirtualMachineRequest()
+        (message.tenant, message.name) = (tenant, name)
+        return try await repeatable { [message] in try await machines.wait(message, options: streamOptions).exitCode }
     }
 
     /// A machine by name or id.

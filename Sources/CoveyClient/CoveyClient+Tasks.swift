@@ -5,9 +5,14 @@ internal import SwiftProtobuf
 
 extension CoveyClient {
     /// Queues a task, or creates an array or a schedule.
-    package func submitTask(_ wish: TaskRequest, requestID: String = requestID()) async throws -> BatchTask {
-        let request = Covey_V1_SubmitTaskRequest(wish, tenant: tenant, requestID: requestID)
-        return try await repeatable { try BatchTask(try await tasks.submit(request, options: options)) }
+    package func submitTask(_ wish: TaskRequest, steps: RunSteps = RunSteps(), requestID: String = requestID())
+        async throws -> BatchTask
+    {
+        var request = Covey_V1_SubmitTaskRequest(wish, tenant: tenant, requestID: requestID)
+        request.vm.steps = steps
+        return try await repeatable { [request] in
+            try BatchTask(try await tasks.submit(request, options: options(for: steps)))
+        }
     }
 
     /// A task by name or id.

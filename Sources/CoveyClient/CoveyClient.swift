@@ -151,6 +151,9 @@ package struct CoveyClient: Sendable {
         return options
     }
 
+    /// The daemon has the deadline of a call that may wait for an image.
+    func options(for steps: RunSteps) -> CallOptions { steps.pulls || steps.command != nil ? streamOptions : options }
+
     /// Options of a stream: no deadline, since the connection's keepalive finds a daemon that is gone.
     var streamOptions: CallOptions {
         var options = CallOptions.defaults

@@ -74,6 +74,19 @@ package enum Covey_V1_VirtualMachines: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "Wait" metadata.
+        package enum Wait: Sendable {
+            /// Request type for "Wait".
+            package typealias Input = Covey_V1_GetVirtualMachineRequest
+            /// Response type for "Wait".
+            package typealias Output = Covey_V1_WaitVirtualMachineResponse
+            /// Descriptor for "Wait".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.VirtualMachines"),
+                method: "Wait",
+                type: .unary
+            )
+        }
         /// Namespace for "Start" metadata.
         package enum Start: Sendable {
             /// Request type for "Start".
@@ -340,6 +353,7 @@ package enum Covey_V1_VirtualMachines: Sendable {
             Get.descriptor,
             List.descriptor,
             Watch.descriptor,
+            Wait.descriptor,
             Start.descriptor,
             Stop.descriptor,
             Kill.descriptor,
@@ -461,6 +475,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.StreamingServerRequest<Covey_V1_WatchVirtualMachinesRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineEvent>
+
+        /// Handle the "Wait" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_GetVirtualMachineRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_WaitVirtualMachineResponse` messages.
+        func wait(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_GetVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_WaitVirtualMachineResponse>
 
         /// Handle the "Start" method.
         ///
@@ -907,6 +939,24 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineEvent>
 
+        /// Handle the "Wait" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_WaitVirtualMachineResponse` message.
+        func wait(
+            request: GRPCCore.ServerRequest<Covey_V1_GetVirtualMachineRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_WaitVirtualMachineResponse>
+
         /// Handle the "Start" method.
         ///
         /// > Source IDL Documentation:
@@ -1351,6 +1401,24 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws
 
+        /// Handle the "Wait" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_GetVirtualMachineRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_WaitVirtualMachineResponse` to respond with.
+        func wait(
+            request: Covey_V1_GetVirtualMachineRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_WaitVirtualMachineResponse
+
         /// Handle the "Start" method.
         ///
         /// > Source IDL Documentation:
@@ -1765,6 +1833,17 @@ extension Covey_V1_VirtualMachines.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_VirtualMachines.Method.Wait.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_GetVirtualMachineRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_WaitVirtualMachineResponse>(),
+            handler: { request, context in
+                try await self.wait(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_VirtualMachines.Method.Start.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_StartVirtualMachineRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VirtualMachineMutation>(),
@@ -2034,6 +2113,17 @@ extension Covey_V1_VirtualMachines.ServiceProtocol {
         return response
     }
 
+    package func wait(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_GetVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_WaitVirtualMachineResponse> {
+        let response = try await self.wait(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     package func start(
         request: GRPCCore.StreamingServerRequest<Covey_V1_StartVirtualMachineRequest>,
         context: GRPCCore.ServerContext
@@ -2289,6 +2379,19 @@ extension Covey_V1_VirtualMachines.SimpleServiceProtocol {
                 )
                 return [:]
             }
+        )
+    }
+
+    package func wait(
+        request: GRPCCore.ServerRequest<Covey_V1_GetVirtualMachineRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_WaitVirtualMachineResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_WaitVirtualMachineResponse>(
+            message: try await self.wait(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
         )
     }
 
@@ -2668,6 +2771,29 @@ extension Covey_V1_VirtualMachines {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineEvent>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_VirtualMachineEvent>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Wait" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_GetVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_WaitVirtualMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func wait<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_GetVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_GetVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_WaitVirtualMachineResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WaitVirtualMachineResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "Start" method.
@@ -3278,6 +3404,40 @@ extension Covey_V1_VirtualMachines {
             try await self.client.serverStreaming(
                 request: request,
                 descriptor: Covey_V1_VirtualMachines.Method.Watch.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Wait" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_GetVirtualMachineRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_WaitVirtualMachineResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func wait<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_GetVirtualMachineRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_GetVirtualMachineRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_WaitVirtualMachineResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WaitVirtualMachineResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_VirtualMachines.Method.Wait.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -4078,6 +4238,35 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
         )
     }
 
+    /// Call the "Wait" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_GetVirtualMachineRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func wait<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_GetVirtualMachineRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WaitVirtualMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.wait(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_GetVirtualMachineRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_WaitVirtualMachineResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Start" method.
     ///
     /// > Source IDL Documentation:
@@ -4780,6 +4969,39 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             metadata: metadata
         )
         return try await self.watch(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Wait" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until the VM's command has exited. By its ID, a deleted VM has its exit code for as long as its events are kept.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func wait<Result>(
+        _ message: Covey_V1_GetVirtualMachineRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WaitVirtualMachineResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_GetVirtualMachineRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.wait(
             request: request,
             options: options,
             onResponse: handleResponse

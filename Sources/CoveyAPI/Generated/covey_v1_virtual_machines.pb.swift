@@ -2394,11 +2394,69 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._nested = newValue}
   }
 
+  /// Gives the arguments of `program`, which must then have none, from the image's entrypoint and command.
+  package var command: Covey_V1_CommandOverride {
+    get {_storage._command ?? Covey_V1_CommandOverride()}
+    set {_uniqueStorage()._command = newValue}
+  }
+  /// Returns true if `command` has been explicitly set.
+  package var hasCommand: Bool {_storage._command != nil}
+  /// Clears the value of `command`. Subsequent reads from it will return its default value.
+  package mutating func clearCommand() {_uniqueStorage()._command = nil}
+
+  /// Whether to pull a missing image first, without credentials. It needs `image:create`. The default is true only over HTTP.
+  package var pull: Bool {
+    get {_storage._pull ?? false}
+    set {_uniqueStorage()._pull = newValue}
+  }
+  /// Returns true if `pull` has been explicitly set.
+  package var hasPull: Bool {_storage._pull != nil}
+  /// Clears the value of `pull`. Subsequent reads from it will return its default value.
+  package mutating func clearPull() {_uniqueStorage()._pull = nil}
+
+  /// Whether to create missing volumes that are not read-only, with 10 GiB each. It needs `volume:create`.
+  package var createVolumes: Bool {
+    get {_storage._createVolumes}
+    set {_uniqueStorage()._createVolumes = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// Changes to an image's entrypoint and command.
+package nonisolated struct Covey_V1_CommandOverride: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Replaces the image's entrypoint and command.
+  package var entrypoint: [String] = []
+
+  /// Removes the image's entrypoint, and keeps its command.
+  package var noEntrypoint: Bool = false
+
+  /// Replaces the image's command.
+  package var args: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_WaitVirtualMachineResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var exitCode: Int32 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Covey_V1_PauseVirtualMachineRequest: Sendable {
@@ -6018,7 +6076,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -6065,6 +6123,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _imageHealth: Covey_V1_HealthChange? = nil
     var _cold: Bool = false
     var _nested: Bool = false
+    var _command: Covey_V1_CommandOverride? = nil
+    var _pull: Bool? = nil
+    var _createVolumes: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6119,6 +6180,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _imageHealth = source._imageHealth
       _cold = source._cold
       _nested = source._nested
+      _command = source._command
+      _pull = source._pull
+      _createVolumes = source._createVolumes
     }
   }
 
@@ -6181,6 +6245,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._placement) }()
         case 500: try { try decoder.decodeSingularBoolField(value: &_storage._cold) }()
         case 510: try { try decoder.decodeSingularBoolField(value: &_storage._nested) }()
+        case 520: try { try decoder.decodeSingularMessageField(value: &_storage._command) }()
+        case 521: try { try decoder.decodeSingularBoolField(value: &_storage._pull) }()
+        case 522: try { try decoder.decodeSingularBoolField(value: &_storage._createVolumes) }()
         default: break
         }
       }
@@ -6325,6 +6392,15 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._nested != false {
         try visitor.visitSingularBoolField(value: _storage._nested, fieldNumber: 510)
       }
+      try { if let v = _storage._command {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 520)
+      } }()
+      try { if let v = _storage._pull {
+        try visitor.visitSingularBoolField(value: v, fieldNumber: 521)
+      } }()
+      if _storage._createVolumes != false {
+        try visitor.visitSingularBoolField(value: _storage._createVolumes, fieldNumber: 522)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6378,10 +6454,83 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._imageHealth != rhs_storage._imageHealth {return false}
         if _storage._cold != rhs_storage._cold {return false}
         if _storage._nested != rhs_storage._nested {return false}
+        if _storage._command != rhs_storage._command {return false}
+        if _storage._pull != rhs_storage._pull {return false}
+        if _storage._createVolumes != rhs_storage._createVolumes {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_CommandOverride: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".CommandOverride"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entrypoint\0\u{3}no_entrypoint\0\u{1}args\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.entrypoint) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.noEntrypoint) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.args) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.entrypoint.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.entrypoint, fieldNumber: 1)
+    }
+    if self.noEntrypoint != false {
+      try visitor.visitSingularBoolField(value: self.noEntrypoint, fieldNumber: 2)
+    }
+    if !self.args.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.args, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_CommandOverride, rhs: Covey_V1_CommandOverride) -> Bool {
+    if lhs.entrypoint != rhs.entrypoint {return false}
+    if lhs.noEntrypoint != rhs.noEntrypoint {return false}
+    if lhs.args != rhs.args {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_WaitVirtualMachineResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".WaitVirtualMachineResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}exit_code\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt32Field(value: &self.exitCode) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.exitCode != 0 {
+      try visitor.visitSingularInt32Field(value: self.exitCode, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_WaitVirtualMachineResponse, rhs: Covey_V1_WaitVirtualMachineResponse) -> Bool {
+    if lhs.exitCode != rhs.exitCode {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -72,7 +72,9 @@ struct StackApplication: Sendable {
         guard !arguments.isEmpty || request.imageHealth != nil else { return request }
         var configuration: ImageConfiguration?
         if let image { configuration = try await client.configuration(of: image) }
-        if !arguments.isEmpty { request.program = Program(arguments: (configuration?.entrypoint ?? []) + arguments) }
+        if !arguments.isEmpty {
+            request.program = Program(arguments: try CommandOverride(arguments: arguments).resolved(in: configuration))
+        }
         // A stack may set healthAction for a VM that has no health check.
         if configuration?.healthCheck == nil { request.imageHealth?.then = nil }
         if request.imageHealth?.isEmpty == true { request.imageHealth = nil }
@@ -85,7 +87,6 @@ struct StackApplication: Sendable {
         if let kernel = request.kernel { _ = try await client.kernel(kernel) }
         for attachment in request.networks ?? [] { _ = try await client.network(attachment.network) }
         for mount in request.volumes { _ = try await client.volume(mount.volume) }
-        try await MissingImage(name: request.image, quiet: quiet).require(client)
         // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
         var trial = request
         (trial.name, trial.ports, trial.volumes, trial.networks) = (nil, [], [], [])

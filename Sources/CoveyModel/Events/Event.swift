@@ -17,6 +17,8 @@ package struct Event: Hashable, Codable, Sendable {
     package var firstSeen: Timestamp
     /// The last time.
     package var lastSeen: Timestamp
+    /// The last exit code of a deleted VM. It is stored, but not part of the API's events.
+    package var exitCode: Int32?
 
     /// Puts the parts together.
     package init(
@@ -116,6 +118,8 @@ package struct Happening: Hashable, Sendable {
     package var message: String
     /// Tells events of one reason apart that are not the same: a condition's type, a volume's name.
     package var detail: String
+    /// See ``Event/exitCode``.
+    package var exitCode: Int32?
 
     /// Makes a happening.
     package init(_ reason: EventReason, _ message: String, detail: String = "") {

@@ -21,6 +21,11 @@ final class AuditedCall: Sendable {
             AuditEntry(time: log.now(), subject: "unknown", source: source, method: name, result: AuditEntry.started))
     }
 
+    /// The record of another method that this call performs for its caller.
+    func step(_ method: MethodDescriptor) -> AuditedCall {
+        AuditedCall(log, method: method, source: entry.withLock { $0.source })
+    }
+
     func identify(_ caller: Caller) {
         entry.withLock { entry in
             entry.subject = Self.bounded("\(caller)") ?? ""

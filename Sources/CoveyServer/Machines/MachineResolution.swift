@@ -3,7 +3,6 @@ internal import CoveyStore
 
 /// Finds the image and the kernel that a request means.
 struct MachineResolution: Sendable {
-    private static let builtIn = "busybox"
 
     let context: ServiceContext
     /// Whether nothing is made: what would be made or fetched before the machine is passed over.
@@ -70,9 +69,9 @@ struct MachineResolution: Sendable {
                 return (nil, nil)
             }
         }
-        var name = request.kernel
-        if name == nil { name = try await kernelName(of: request.image, tenant: tenant) }
-        let found = try await kernel(name, tenant: tenant)
+        let known = try await present(request.image, tenant: tenant)
+        let found = try await kernel(request.kernel ?? known?.spec.kernel, tenant: tenant)
+        if let known { return (known, found) }
         return (try await obtainable(request.image, tenant: tenant, requestID: requestID), found)
     }
 
@@ -81,7 +80,7 @@ struct MachineResolution: Sendable {
         guard dryRun else { return try await image(name, tenant: tenant, requestID: requestID) }
         if let found = try await present(name, tenant: tenant) { return found }
         let isFetched = CatalogPull(context).entry(named: name) != nil || (try? ImageReference(name)) != nil
-        guard isFetched, !MachineResolution.isDebian(name) else { throw MachineResolution.missing(name) }
+        guard isFetched, !ImageName.isDebian(name) else { throw MachineResolution.missing(name) }
         return nil
     }
 
@@ -103,7 +102,7 @@ struct MachineResolution: Sendable {
     /// The image that a name means; the built-in one and a catalog's are asked for where they are not there yet.
     func image(_ name: String, tenant: Tenant, requestID: String) async throws -> Image {
         if let image = try await present(name, tenant: tenant) { return image }
-        if name == MachineResolution.builtIn { return try await makeBuiltIn(tenant: tenant, requestID: requestID) }
+        if name == ImageName.builtIn { return try await makeBuiltIn(tenant: tenant, requestID: requestID) }
         let pull = CatalogPull(context)
         guard let entry = pull.entry(named: name) else { throw MachineResolution.missing(name) }
         return try await pull.image(
@@ -112,12 +111,12 @@ struct MachineResolution: Sendable {
     }
 
     /// The image that a name means; nil where it is not there.
-    private func present(_ name: String, tenant: Tenant) async throws -> Image? {
+    func present(_ name: String, tenant: Tenant) async throws -> Image? {
         let images = context.repositories.images
         do { return try usable(try await images.visible(to: tenant, name)) } catch let error as CoveyError
             where error.code == .notFound
         {
-            guard name != MachineResolution.builtIn, CatalogPull(context).entry(named: name) == nil else { return nil }
+            guard name != ImageName.builtIn, CatalogPull(context).entry(named: name) == nil else { return nil }
             // `debian:bookworm` is also what `covey image build debian` made.
             if let stem = name.split(separator: ":").first.map({ String($0) }), stem != name,
                 let twin = try await images.visible(to: tenant).first(where: { $0.metadata.name == stem }),
@@ -130,23 +129,11 @@ struct MachineResolution: Sendable {
         }
     }
 
-    /// Whether an image that is not present is looked for in a registry.
-    static func isInRegistry(_ name: String) -> Bool { !isDebian(name) && (try? ImageReference(name)) != nil }
-
-    private static func isDebian(_ name: String) -> Bool { name == "debian" || name.hasPrefix("debian:") }
-
     private static func missing(_ name: String) -> CoveyError {
         CoveyError.notFound(
             "image", name,
-            remedy: isDebian(name) ? "build it: covey image build \(name)" : "pull it: covey image pull \(name)")
-    }
-
-    /// The kernel that an image is made for; nil where it says nothing or is not there yet.
-    private func kernelName(of image: String, tenant: Tenant) async throws -> String? {
-        do { return try await context.repositories.images.visible(to: tenant, image).spec.kernel } catch let error
-            as CoveyError
-            where error.code == .notFound || error.code == .conflict
-        { return nil }
+            remedy: ImageName.isDebian(name)
+                ? "build it: covey image build \(name)" : "pull it: covey image pull \(name)")
     }
 
     private func usable(_ image: Image) throws -> Image {
@@ -168,13 +155,13 @@ struct MachineResolution: Sendable {
         let images = context.repositories.images
         do {
             return try await images.create(
-                tenant, name: MachineResolution.builtIn,
+                tenant, name: ImageName.builtIn,
                 spec: ImageSpec(source: .builtIn, architecture: context.settings.architecture),
                 node: context.settings.node, requestID: "\(requestID)/image"
             ).image
         } catch let error as CoveyError where error.code == .conflict {
             // Another request made it at the same time.
-            return try usable(try await images.get(tenant, MachineResolution.builtIn))
+            return try usable(try await images.get(tenant, ImageName.builtIn))
         }
     }
 

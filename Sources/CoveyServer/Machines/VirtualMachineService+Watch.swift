@@ -9,17 +9,18 @@ extension VirtualMachineService {
         context call: ServerContext
     ) async throws {
         let tenant = try Tenant(named: request.tenant)
-        let only = request.hasName ? try await machine(request.tenant, request.name).metadata.id : nil
+        let named = request.hasName ? try await machine(request.tenant, request.name).metadata : nil
+        let (machines, only) = (context.repositories.machines, named?.id)
         var known: [MachineID: String] = [:]
         var synced = false
-        for try await change in context.repositories.machines.watch(tenant) {
+        for try await change in named.map({ machines.watch($0) }) ?? machines.watch(tenant) {
             switch change {
             case .listed(let listing):
                 let present = Set(listing.items.map(\.metadata.id))
                 for id in known.keys.sorted() where !present.contains(id) {
                     try await response.write(gone(id, known.removeValue(forKey: id) ?? id.description))
                 }
-                for machine in listing.items where only == nil || only == machine.metadata.id {
+                for machine in listing.items {
                     known[machine.metadata.id] = machine.metadata.name
                     try await response.write(changed(machine))
                 }
@@ -31,7 +32,6 @@ extension VirtualMachineService {
                     try await response.write(event)
                 }
             case .updated(let machine):
-                guard only == nil || only == machine.metadata.id else { continue }
                 known[machine.metadata.id] = machine.metadata.name
                 try await response.write(changed(machine))
             case .removed(let id):
@@ -41,6 +41,25 @@ extension VirtualMachineService {
             case .setAside: continue
             }
         }
+    }
+
+    package func wait(request: Covey_V1_GetVirtualMachineRequest, context call: ServerContext) async throws
+        -> Covey_V1_WaitVirtualMachineResponse
+    {
+        var (id, code) = (MachineID(request.name), Int32?.none)
+        do {
+            let first = try await machine(request.tenant, request.name)
+            id = first.metadata.id
+            code = try await context.wait(for: first) { try $0.hasExited() }.status.exitCode
+        } catch let error as CoveyError where error.code == .notFound {
+            if let id {
+                code = try await context.repositories.events.exitCode(ofDeleted: id, Tenant(named: request.tenant))
+            }
+            if code == nil { throw error }
+        }
+        var response = Covey_V1_WaitVirtualMachineResponse()
+        response.exitCode = code ?? 0
+        return response
     }
 
     private func changed(_ machine: VirtualMachine) -> Covey_V1_VirtualMachineEvent {

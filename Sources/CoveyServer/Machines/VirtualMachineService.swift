@@ -12,6 +12,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             RPC("Get", .tenant((.vm, .read)), .get("vms/{name}")),
             RPC("List", .tenant((.vm, .read)), .get("vms")),
             RPC("Watch", .tenant((.vm, .read)), .get("watch/vms", .events)),
+            RPC("Wait", .tenant((.vm, .read)), .get("vms/{name}/wait")),
             RPC("Start", .tenant((.vm, .change)), .post("vms/{name}/start")),
             RPC("Stop", .tenant((.vm, .change)), .post("vms/{name}/stop")),
             RPC("Kill", .tenant((.vm, .change)), .post("vms/{name}/kill")),
@@ -46,6 +47,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         request: Covey_V1_CreateVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let tenant = try Tenant(named: request.tenant)
+        let request = try await RunPreparation(context: context, tenant: tenant, call: call).prepare(request)
         let requestID = context.requestID(request.requestID)
         let wish = try MachineRequest(request)
         try Caller.acting.check(wish, in: tenant)

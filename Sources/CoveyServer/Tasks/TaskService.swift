@@ -26,8 +26,16 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol, APIService {
 
     package func submit(request: Covey_V1_SubmitTaskRequest, context call: ServerContext) async throws -> Covey_V1_Task
     {
+        let tenant = try Tenant(named: request.tenant)
+        var (request, vm) = (request, request.vm)
+        // The name is the task's, which a VM may have too.
+        vm.clearName()
+        vm.dryRun = false
+        if vm.image.isEmpty { vm.createVolumes = false }
+        vm = try await RunPreparation(context: context, tenant: tenant, call: call).prepare(vm)
+        if vm.hasProgram { request.vm.program = vm.program }
         let submission = TaskSubmission(
-            context: context, request: try TaskRequest(request), tenant: try Tenant(named: request.tenant),
+            context: context, request: try TaskRequest(request), tenant: tenant,
             requestID: context.requestID(request.requestID))
         return Covey_V1_Task(try await submission.store())
     }

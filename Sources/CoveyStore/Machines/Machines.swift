@@ -239,7 +239,9 @@ package struct Machines: Sendable {
     /// Adds the release of all that a VM holds, except its runs.
     func release(_ loaded: Loaded<VirtualMachine>, result: AttemptResult?, _ draft: inout Draft) async throws {
         let id = loaded.record.id
-        try await table.tell([Happening(.deleted, "deleted")], loaded, &draft)
+        var deleted = Happening(.deleted, "deleted")
+        deleted.exitCode = loaded.status.exitCode
+        try await table.tell([deleted], loaded, &draft)
         try await TaskAttempts(core: core).end(of: loaded.resource, with: result, &draft)
         try await Volumes(core).takeAll(loaded.record.spec.volumes, from: id, &draft)
         let (addresses, networks) = (Addresses(core), loaded.record.spec.networks)

@@ -27,16 +27,17 @@ package struct Events: Sendable {
         let entry = isNew ? nil : try await core.store.get(key)
         guard let entry else {
             let metadata = Metadata<Event>(id: id, name: id.description, tenant: tenant, createdAt: now)
-            let event = Event(
+            var event = Event(
                 metadata: metadata, target: target, targetID: targetID, reason: happening.reason,
                 message: happening.message, firstSeen: now, lastSeen: now)
+            event.exitCode = happening.exitCode
             // Whoever comes first has it: two that are the same at once lose one count.
             return draft.put(key, try Event.format.encode(event))
         }
         guard var event = try Events.readable(entry) else { return }
         event.count += 1
         event.target = target
-        event.message = happening.message
+        (event.message, event.exitCode) = (happening.message, happening.exitCode)
         event.lastSeen = now
         draft.put(key, try Event.format.encode(event, over: entry.value))
     }
@@ -61,6 +62,12 @@ package struct Events: Sendable {
             try await add(happening, about: target, targetID, tenant: tenant.description, &draft)
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
+    }
+
+    /// Nil if its command had none, or its events have been pruned.
+    package func exitCode(ofDeleted machine: MachineID, _ tenant: Tenant) async throws -> Int32? {
+        let key = KeySpace.event("\(tenant)", Events.id("\(machine)", Happening(.deleted, "")))
+        return try await core.store.get(key).flatMap(Events.readable)?.exitCode
     }
 
     /// The events of a tenant, in the order of their last times.

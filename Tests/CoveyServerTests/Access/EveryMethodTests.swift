@@ -39,7 +39,8 @@ struct EveryMethodTests {
     private static func allows(_ role: String, _ method: APIDescriptors.Method) -> Bool {
         let service = String(method.service.split(separator: ".").last ?? "")
         let path = "\(service)/\(method.name)"
-        let reads = ["Get", "List", "Watch", "ListExecs", "ListPorts", "GetFigures", "Count"].contains(method.name)
+        let reads = ["Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "GetFigures", "Count"].contains(
+            method.name)
         switch role {
         case "nobody": return forAnybody.contains(path)
         case "stranger": return forAnyCredential.contains(path)

@@ -69,6 +69,7 @@ struct HostAccessTests {
             VirtualMachines/Get VirtualMachines/Watch VirtualMachines/ListExecs VirtualMachines/ListPorts \
             VirtualMachines/Start VirtualMachines/Stop VirtualMachines/Kill VirtualMachines/Restart \
             VirtualMachines/Pause VirtualMachines/Resume VirtualMachines/Suspend VirtualMachines/Migrate \
+            VirtualMachines/Wait \
             Monitoring/MachineHistory Nodes/Explain Tasks/Get Tasks/Watch Tasks/Cancel Snapshots/Get Pools/Get
             """, .manages("name=job")
         ),

@@ -5,7 +5,7 @@ a successful call for each kind of resource, and then lets schemathesis generate
 operation. COVEY_FUZZ_SEED and COVEY_FUZZ_EXAMPLES (per operation) change that run.
 
 Left out, since they cannot work here:
-- WebSockets, and the watches, which do not end;
+- WebSockets, the watches and the wait for an exit, which do not end;
 - `follow` and `wait` in generated requests, since a log or an operation may never end;
 - the download of a file and the shutdown, which rightly give 503: this node has no tar archives and no boot ID.
 """
@@ -92,6 +92,7 @@ class Run:
             for operation in (result.ok() for result in schemathesis.openapi.from_dict(document).get_all_operations())
             if "101" not in operation.definition.raw["responses"]
             and not operation.path.startswith("/v1/watch/")
+            and not operation.path.endswith("/wait")
             and operation.label not in LEFT_OUT
         }
         self.names = dict(NAMES)

@@ -51,21 +51,10 @@ struct ImagePullCommand: Verb {
 
 /// Fetches the image that a machine is to be made of, where it is not there.
 struct MissingImage: Sendable {
-    private static let builtHere = "debian"
-    private static let builtIn = "busybox"
-
     let name: String
     let quiet: Bool
 
-    private var isDebian: Bool {
-        name == MissingImage.builtHere || name.hasPrefix(MissingImage.builtHere + ":")
-    }
-
-    /// What a registry is asked for; nil for what is made here, and for a name that is no reference.
-    private var reference: ImageReference? {
-        guard name != MissingImage.builtIn, !isDebian else { return nil }
-        return try? ImageReference(name)
-    }
+    private var reference: ImageReference? { ImageName.reference(name) }
 
     /// The image where it is there.
     func find(_ client: CoveyClient) async throws -> Image? {
@@ -83,37 +72,8 @@ struct MissingImage: Sendable {
         let asked = try await client.pullImage(name, credentials: credentials)
         do {
             try await client.finishShowing(asked.operation, quiet: quiet)
-        } catch let error as CoveyError where error.code == .unavailable {
-            // Nobody knows whether it exists: it is not here, and its registry does not answer.
-            throw CoveyError(
-                .notFound, "image \(name) is not present and could not be pulled",
-                remedy: error.remedy.map { "list local images with covey image ls; \($0)" }, cause: error)
-        }
+        } catch let error as CoveyError { throw ImageName.explain(error, pulling: name) }
         return try await client.image(asked.image.metadata.id.description)
-    }
-
-    /// Fetches it, and fails where no machine can be made of it. Errors: those of the pull; ``ErrorCode/notFound``;
-    /// ``ErrorCode/conflict`` for one that could not be made.
-    func require(_ client: CoveyClient) async throws {
-        if let image = try await fetch(client) {
-            switch image.status.state {
-            case .ready, .pending, .building: return
-            case .failed, .deleting:
-                throw CoveyError(
-                    .conflict, "image \(name) is \(image.status.state.rawValue)",
-                    remedy: "remove it (covey image rm \(name)) and create it again")
-            }
-        }
-        if name == MissingImage.builtIn { return }
-        // `debian:SUITE` is also what `covey image build debian` made.
-        let isThere = try await client.listImages().contains { image in
-            guard case .debian(let suite, _) = image.spec.source else { return false }
-            return name == "\(image.metadata.name):\(suite)"
-        }
-        guard !isThere else { return }
-        throw CoveyError.notFound(
-            "image", name,
-            remedy: isDebian ? "build it: covey image build \(name)" : "list local images with covey image ls")
     }
 
     private func present(_ client: CoveyClient, _ name: String) async throws -> Image? {

@@ -7,6 +7,7 @@ struct MissingKernel: Sendable {
     let quiet: Bool
     /// A dry run imports nothing, and reports the missing kernel.
     var dryRun = false
+    var steps = RunSteps()
 
     /// Calls `send`, which submits the request. If there is no kernel, imports one and calls `send` once more.
     func importing<Response>(_ client: CoveyClient, _ send: () async throws -> Response) async throws -> Response {
@@ -20,13 +21,13 @@ struct MissingKernel: Sendable {
 
     /// Creates the VM, after an import if there is no kernel.
     func createMachine(_ client: CoveyClient) async throws -> Mutation<VirtualMachine> {
-        try await importing(client) { try await client.createMachine(request, dryRun: dryRun) }
+        try await importing(client) { try await client.createMachine(request, steps: steps, dryRun: dryRun) }
     }
 
     /// Imports the kernel ahead of many concurrent requests, so that one failure or one Ctrl-C stops them all.
     func importAhead(_ client: CoveyClient) async throws {
         do {
-            _ = try await client.createMachine(request, dryRun: true)
+            _ = try await client.createMachine(request, steps: steps, dryRun: true)
         } catch let error as CoveyError {
             // The requests themselves report any other error, each with its VM's name.
             if isSolvedByImport(error) { try await importDebian(client) }

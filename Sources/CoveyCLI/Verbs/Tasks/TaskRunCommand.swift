@@ -95,7 +95,11 @@ struct TaskRunCommand: Verb {
         return try await global.connect { client in
             let submission = try await request(client)
             let kernel = MissingKernel(request: submission.machine, quiet: global.quiet)
-            let task = try await kernel.importing(client) { try await client.submitTask(submission) }
+            let task = try await MissingVolumes(request: submission.machine, quiet: global.quiet).reporting(client) {
+                try await kernel.importing(client) {
+                    try await client.submitTask(submission, steps: MissingVolumes.steps)
+                }
+            }
             guard detach || options.cron != nil else { return try await follow(task, client).reportResult() }
             try global.printed.mutated(task, name: task.metadata.name)
             return 0
@@ -121,7 +125,6 @@ struct TaskRunCommand: Verb {
         var (found, snapshot): (Image?, String?) = (nil, snapshot)
         if let image {
             found = try await MissingImage(name: image, quiet: global.quiet).fetch(client)
-            vm = try await MissingVolumes(dryRun: false, quiet: global.quiet).create(for: vm, client)
         } else if let source = snapshot, let node = vm.placement.node.take() {
             snapshot = try await client.snapshot(source, on: node, quiet: global.quiet)
         }

@@ -147,8 +147,7 @@ extension MachineSpec {
         if let program { return .program(program) }
         if task != nil, origin == nil { return .idle }
         if let path = image.initPath { return .imageInit(path: path) }
-        guard !image.entrypoint.isEmpty || image.hasOwnProgram else { return .idle }
-        return .program(Program(arguments: image.entrypoint + image.command))
+        return image.mainArguments.isEmpty ? .idle : .program(Program(arguments: image.mainArguments))
     }
 
     fileprivate func readiness(_ purpose: GuestPurpose) -> GuestReadiness? {

@@ -5,7 +5,7 @@ internal import HTTPTypes
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// A call that is answered with one JSON object. It also takes the steps that the command line takes around an RPC.
+/// A call that is answered with one JSON object.
 struct JSONCall {
     /// The method that reads each kind of resource that an operation can change.
     private static let readers = [
@@ -25,23 +25,16 @@ struct JSONCall {
         let sent = Mutex<[UInt8]>([])
         do {
             let response = try await caller.call(method) { [request] in
-                let message = try await request.message()
+                let message = try await Self.defaults(of: request.endpoint.route.rpc) + request.message()
                 sent.withLock { $0 = message }
                 return message
             }
             try await send(response)
         } catch let error as RPCError {
-            let (known, message) = (CoveyError(error), sent.withLock { $0 })
-            if known.code == .conflict, try await isStale(message) {
-                var problem = Problem(error)
-                problem.status = .preconditionFailed
-                throw problem
-            }
-            guard known.code == .notFound, known.resource?.kind == "image", let image = try image(of: message),
-                MachineResolution.isInRegistry(image)
-            else { throw error }
-            try await pull(image)
-            try await send(try await caller.call(method) { message })
+            guard CoveyError(error).code == .conflict, try await isStale(sent.withLock { $0 }) else { throw error }
+            var problem = Problem(error)
+            problem.status = .preconditionFailed
+            throw problem
         }
     }
 
@@ -85,7 +78,6 @@ struct JSONCall {
     }
 
     /// Waits for an operation. Errors: its own.
-    @discardableResult
     private func finish(operation id: String) async throws -> Operation {
         let watch = Covey_V1_WatchOperationRequest.with { ($0.tenant, $0.id) = (request.tenant, id) }
         let last: Covey_V1_Operation = try await caller.call(Covey_V1_Operations.Method.Watch.descriptor, watch)
@@ -94,25 +86,13 @@ struct JSONCall {
         throw operation.status.error ?? CoveyError(.cancelled, "operation \(id) is \(operation.status.state.rawValue)")
     }
 
-    /// The image of a request that creates a VM.
-    private func image(of message: [UInt8]) throws -> String? {
-        switch request.endpoint.route.rpc {
-        case "VirtualMachines/Create": try Covey_V1_CreateVirtualMachineRequest(serializedBytes: message).image
-        case "Tasks/Submit": try Covey_V1_SubmitTaskRequest(serializedBytes: message).vm.image
-        case _: nil
-        }
-    }
-
-    private func pull(_ image: String) async throws {
-        let pull = Covey_V1_PullImageRequest.with { ($0.tenant, $0.reference) = (request.tenant, image) }
-        let started: Covey_V1_ImageMutation = try await caller.call(Covey_V1_Registries.Method.Pull.descriptor, pull)
-        guard started.hasOperation else { return }
-        do { try await finish(operation: started.operation.metadata.id) } catch let error as CoveyError
-            where error.code == .unavailable
-        {
-            throw CoveyError(
-                .notFound, "image \(image) is not present and could not be pulled", remedy: error.remedy,
-                resource: ResourceReference("image", image), cause: error)
+    /// The fields whose default differs over HTTP. In protobuf's encoding, the same fields after them take precedence.
+    private static func defaults(of rpc: String) throws -> [UInt8] {
+        switch rpc {
+        case "VirtualMachines/Create":
+            try Covey_V1_CreateVirtualMachineRequest.with { $0.pull = true }.serializedBytes()
+        case "Tasks/Submit": try Covey_V1_SubmitTaskRequest.with { $0.vm.pull = true }.serializedBytes()
+        case _: []
         }
     }
 

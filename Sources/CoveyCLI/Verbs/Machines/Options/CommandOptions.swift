@@ -20,24 +20,9 @@ struct CommandOptions: ParsableArguments, Sendable {
     func arguments(
         _ words: [String], image: ImageConfiguration?, terminal: Bool = false, input: Bool = false
     ) throws(CoveyError) -> [String] {
-        if let entrypoint, !entrypoint.isEmpty { return [entrypoint] + words }
-        if replacesEntrypoint(with: words) { return words }
-        let prefix = entrypoint == nil ? image?.entrypoint ?? [] : []
-        if let first = words.first {
-            guard prefix.isEmpty, first.hasPrefix("-") else { return prefix + words }
-            throw CoveyError(
-                .notFound, "\(first) is not a command, and the image has no entrypoint to pass it to",
-                remedy: "write Covey's options before the image, and the command's name before its arguments",
-                resource: ResourceReference("program", first))
-        }
-        let own = prefix + (image?.command ?? [])
-        if terminal || (input && image?.initPath == nil) { return own.isEmpty ? ["/bin/sh"] : own }
-        if entrypoint != nil {
-            guard own.isEmpty else { return own }
-            throw CoveyError(
-                .invalid, "the image has no command without its entrypoint", remedy: "write one after the image")
-        }
-        return image?.initPath == nil && (!prefix.isEmpty || image?.hasOwnProgram == true) ? own : []
+        let replacement = entrypoint.map { $0.isEmpty ? [] : [$0] } ?? (replacesEntrypoint(with: words) ? [] : nil)
+        return try CommandOverride(entrypoint: replacement, arguments: words).resolved(
+            in: image, terminal: terminal, input: input)
     }
 
     /// The main process; nil as for empty ``arguments(_:image:terminal:input:)``. Reports a skipped entrypoint.

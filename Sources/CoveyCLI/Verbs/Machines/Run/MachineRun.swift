@@ -33,17 +33,21 @@ struct MachineRun: Action {
             var request = request
             request.program = try await process.program(
                 command, image: found, client: client, terminal: tty, input: interactive)
-            let wish = try await MissingVolumes(dryRun: dryRun, quiet: global.quiet).create(for: request, client)
-            let kernel = MissingKernel(request: wish, quiet: global.quiet, dryRun: dryRun)
+            let volumes = MissingVolumes(request: request, quiet: global.quiet, dryRun: dryRun)
+            let kernel = MissingKernel(
+                request: request, quiet: global.quiet, dryRun: dryRun, steps: MissingVolumes.steps)
             guard dryRun || detach || request.noStart else {
-                let made = try await kernel.createMachine(client)
+                let made = try await volumes.reporting(client) { try await kernel.createMachine(client) }
                 sayIfPending(made.subject)
                 return try await follow(client, made.subject, made.operation)
             }
             if count != nil { try await kernel.importAhead(client) }
             return try await makeEach { name in
-                if count == nil { return try await kernel.createMachine(client) }
-                return try await client.createMachine(try await named(name, wish), dryRun: dryRun)
+                try await volumes.reporting(client) {
+                    if count == nil { return try await kernel.createMachine(client) }
+                    return try await client.createMachine(
+                        named(name, kernel.request), steps: kernel.steps, dryRun: dryRun)
+                }
             } finish: { made in
                 if dryRun {
                     try PlannedMachine(made.subject, nodes: made.nodes).show(global)

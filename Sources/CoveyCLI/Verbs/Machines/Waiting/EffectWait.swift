@@ -13,17 +13,7 @@ struct EffectWait: Sendable {
     /// - Returns: The VM afterwards; nil if it is gone or its state is unknown.
     @discardableResult
     func runEnded(_ machine: VirtualMachine) async throws -> VirtualMachine? {
-        try await wait(machine, "stopped") { EffectWait.hasEnded(machine, now: $0) }
-    }
-
-    /// Whether the run that `before` was in, or was about to start, is over.
-    static func hasEnded(_ before: VirtualMachine, now: VirtualMachine) -> Bool {
-        if now.status.phase == .stopped || now.status.phase == .failed {
-            let isRemoved = now.spec.removeWhenStopped && !now.spec.protected && now.status.runGeneration > 0
-            return !isRemoved || now.willRunAgain
-        }
-        let isLaterRun = now.status.runGeneration > max(1, before.status.runGeneration)
-        return isLaterRun && (now.status.exitCode == nil || now.status.restarts > before.status.restarts)
+        try await wait(machine, "stopped") { $0.hasEndedRun(of: machine) }
     }
 
     /// Waits until a VM that is being deleted has released its name, volumes and ports.
@@ -45,20 +35,5 @@ struct EffectWait: Sendable {
             Standard.error("warning: vm \(machine.metadata.name) may not be \(state) yet: \(error.message)\n")
             return nil
         }
-    }
-}
-
-extension VirtualMachine {
-    /// Whether a VM that is down is suspended, or is waiting for a start, a restart or its host.
-    var willRunAgain: Bool {
-        if status.suspended != nil { return true }
-        guard spec.wanted != .stopped else { return false }
-        if spec.hold != nil || status.observedStart < spec.startRequest || status.observedRestart < spec.restartRequest
-        {
-            return true
-        }
-        guard let end = status.lastEnd else { return false }
-        if end == .rebooted || end == .hostDown { return true }
-        return spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts)
     }
 }

@@ -22,12 +22,20 @@ struct MachineWait: Sendable {
 
     private func seen(_ client: CoveyClient, _ name: String) async throws -> VirtualMachine? {
         // Watch by id, because the name can be reused.
-        let first = try await client.machine(name).metadata
+        var known = try await client.machine(name)
+        let first = known.metadata
         let last = try await client.reconnecting(includingStore: true) {
             // The VM's own error also ends the watch. It is thrown below, where it cannot be mistaken for an outage.
             try await client.watchMachine(first.id) { (try? reached($0)) != false }
         }
-        guard let last else { throw CoveyError.notFound("vm", first.name) }
+        guard let last else {
+            // With --rm, the deletion may be the first change that the watch reports.
+            guard goal == .exit, let code = try? await client.waitForExit("\(first.id)") else {
+                throw CoveyError.notFound("vm", first.name)
+            }
+            (known.status.phase, known.status.exitCode) = (.deleting, code)
+            return known
+        }
         _ = try reached(last)
         return last
     }
@@ -38,7 +46,7 @@ struct MachineWait: Sendable {
         switch goal {
         case .deleted: return false
         case .stopped: return phase == .stopped || phase == .failed
-        case .exit: return try ended(machine)
+        case .exit: return try machine.hasExited()
         case .running, .ready:
             if phase == .failed {
                 throw machine.status.lastError
@@ -49,26 +57,6 @@ struct MachineWait: Sendable {
             guard goal == .ready else { return true }
             let ready = machine.status.conditions.first { $0.type == "Ready" }
             return ready.map { $0.state == .yes } ?? machine.status.timeline.contains { $0.stage == "ready" }
-        }
-    }
-
-    private func ended(_ machine: VirtualMachine) throws(CoveyError) -> Bool {
-        if machine.status.exitCode != nil { return true }
-        let name = machine.metadata.name
-        switch machine.status.phase {
-        case .stopped, .failed:
-            // A machine that was never started yet, or is about to be started again, may still end.
-            guard machine.spec.wanted == .stopped || machine.status.lastEnd != nil else { return false }
-            throw machine.status.lastError
-                ?? CoveyError(
-                    .failure, "vm \(name) stopped without an exit code from its command",
-                    remedy: "for details: covey vm inspect \(name)")
-        case .running where machine.spec.program == nil && machine.isReady:
-            throw CoveyError(
-                .conflict, "vm \(name) has no command to wait for",
-                remedy: "use --for stopped instead", resource: ResourceReference("vm", name))
-        case .pending, .scheduled, .preparing, .starting, .running, .paused, .stopping, .deleting, .unknown:
-            return false
         }
     }
 
@@ -99,9 +87,4 @@ extension WaitGoal {
         case .exit: "finished with its command"
         }
     }
-}
-
-extension VirtualMachine {
-    /// Whether it is what its spec calls ready.
-    var isReady: Bool { status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
 }

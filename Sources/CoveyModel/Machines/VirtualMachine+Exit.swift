@@ -1,0 +1,48 @@
+extension VirtualMachine {
+    /// Whether it is what its spec calls ready.
+    package var isReady: Bool { status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
+
+    /// Whether its command has exited. Errors: why it will have no exit code.
+    package func hasExited() throws(CoveyError) -> Bool {
+        if status.exitCode != nil { return true }
+        let name = metadata.name
+        switch status.phase {
+        case .stopped, .failed:
+            // A VM that has not started yet, or is about to be started again, may still end.
+            guard spec.wanted == .stopped || status.lastEnd != nil else { return false }
+            throw status.lastError
+                ?? CoveyError(
+                    .failure, "vm \(name) stopped without an exit code from its command",
+                    remedy: "for details: covey vm inspect \(name)")
+        case .running where spec.program == nil && isReady:
+            throw CoveyError(
+                .conflict, "vm \(name) has no command to wait for",
+                remedy: "use --for stopped instead", resource: ResourceReference("vm", name))
+        case .pending, .scheduled, .preparing, .starting, .running, .paused, .stopping, .deleting, .unknown:
+            return false
+        }
+    }
+
+    /// Whether the run that `before` was in, or was about to start, is over. With `--rm` only the deletion ends it.
+    package func hasEndedRun(of before: VirtualMachine) -> Bool {
+        if status.phase == .stopped || status.phase == .failed {
+            let isRemoved = spec.removeWhenStopped && !spec.protected && status.runGeneration > 0
+            return !isRemoved || willRunAgain
+        }
+        let isLaterRun = status.runGeneration > max(1, before.status.runGeneration)
+        return isLaterRun && (status.exitCode == nil || status.restarts > before.status.restarts)
+    }
+
+    /// Whether a VM that is down is suspended, or is waiting for a start, a restart or its host.
+    package var willRunAgain: Bool {
+        if status.suspended != nil { return true }
+        guard spec.wanted != .stopped else { return false }
+        if spec.hold != nil || status.observedStart < spec.startRequest || status.observedRestart < spec.restartRequest
+        {
+            return true
+        }
+        guard let end = status.lastEnd else { return false }
+        if end == .rebooted || end == .hostDown { return true }
+        return spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts)
+    }
+}

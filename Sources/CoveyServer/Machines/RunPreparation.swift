@@ -1,0 +1,151 @@
+internal import CoveyAPI
+internal import CoveyModel
+internal import CoveyStore
+internal import CoveySystem
+internal import GRPCCore
+internal import SwiftProtobuf
+
+/// Takes the ``RunSteps`` of a request. Each has the permissions and the audit entry of its own RPC.
+struct RunPreparation: Sendable {
+    typealias Request = Covey_V1_CreateVirtualMachineRequest
+
+    let context: ServiceContext
+    let tenant: Tenant
+    let call: ServerContext
+
+    /// The request without steps. A dry run changes nothing, and leaves out the volumes that it would create.
+    func prepare(_ original: Request) async throws -> Request {
+        let steps = original.steps
+        guard steps != RunSteps() else { return original }
+        guard steps.command == nil || original.program.arguments.isEmpty else {
+            throw CoveyError(
+                .invalid, "the request has both a command and program arguments", remedy: "omit one of them")
+        }
+        var request = original
+        (request.steps, request.tenant) = (RunSteps(), "\(tenant)")
+        if steps.command != nil { request.clearProgram() }
+        let missing = steps.createsVolumes ? try await missingVolumes(of: request) : []
+        var trial = request
+        trial.dryRun = true
+        trial.volumes.removeAll { missing.contains($0.volume) }
+        let pulls = try await steps.pulls ? isInRegistryOnly(request.image) : false
+        if request.dryRun {
+            request = trial
+        } else if pulls || !missing.isEmpty {
+            // A request that would be refused must leave nothing behind.
+            _ = try await VirtualMachineService(context: context).create(request: trial, context: call)
+            if pulls { try await pull(request.image) }
+        }
+        if let command = steps.command {
+            var program = original.program
+            let image = try await configuration(of: request)
+            program.arguments = try command.resolved(
+                in: image, terminal: program.terminal, input: program.standardInput)
+            if !program.arguments.isEmpty { request.program = program }
+        }
+        for name in missing where !request.dryRun {
+            try await createVolume(name, on: MachineRequest(request).placement.node)
+        }
+        return request
+    }
+
+    private func missingVolumes(of request: Request) async throws -> [String] {
+        var missing: [String] = []
+        guard !request.volumes.isEmpty else { return missing }
+        // The trial lacks these mounts, so their permissions and paths are checked here.
+        let machine = try MachineRequest(request)
+        try Caller.acting.check(machine, in: tenant)
+        _ = try await context.validation(on: MachineRouting(context, machine).target).spec(machine)
+        for name in machine.volumes.filter({ !$0.readOnly }).map(\.volume)
+        where try await ifFound({ try await context.repositories.volumes.get(tenant, name) })?.status.state.isAwaited
+            != false
+        {
+            try Names.checkLabel(name, kind: "volume")
+            missing.append(name)
+        }
+        return missing
+    }
+
+    private func isInRegistryOnly(_ name: String) async throws -> Bool {
+        guard ImageName.reference(name) != nil, CatalogPull(context).entry(named: name) == nil else { return false }
+        return try await MachineResolution(context).present(name, tenant: tenant) == nil
+    }
+
+    private func pull(_ name: String) async throws {
+        let request = Covey_V1_PullImageRequest.with { ($0.tenant, $0.reference) = ("\(tenant)", name) }
+        let started = try await perform(Covey_V1_Registries.Method.Pull.descriptor, request) {
+            try await RegistryService(context: context).pull(request: request, context: call)
+        }
+        guard started.hasOperation else { return }
+        do { try await finish(Operation(started.operation)) } catch let error as CoveyError {
+            throw ImageName.explain(error, pulling: name)
+        }
+    }
+
+    /// Waits for an image that is being pulled or built.
+    private func configuration(of request: Request) async throws -> ImageConfiguration? {
+        let (resolution, repositories) = (MachineResolution(context), context.repositories)
+        guard !request.image.isEmpty else { return nil }
+        if request.dryRun { return try await resolution.present(request.image, tenant: tenant)?.status.configuration }
+        let image = try await resolution.image(request.image, tenant: tenant, requestID: context.requestID(""))
+        guard image.status.state.isAwaited else { return image.status.configuration }
+        if let build = try await repositories.operations.latest(.buildImage, target: "\(image.metadata.id)") {
+            try await finish(build)
+        }
+        return try await repositories.images.get(image.metadata.id).status.configuration
+    }
+
+    private func createVolume(_ name: String, on node: String?) async throws {
+        let request = Covey_V1_CreateVolumeRequest.with { ($0.tenant, $0.name) = ("\(tenant)", name) }
+        var host = context.settings.node
+        if let node { host = try await context.repositories.nodes.get(named: node).metadata.id }
+        do {
+            let created = try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
+                try await context.repositories.volumes.create(
+                    tenant, name: name, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4), node: host,
+                    requestID: context.requestID(""))
+            }
+            try await finish(created.operation)
+        } catch let error as CoveyError where error.code == .conflict {
+            // Another request, or this one before the daemon restarted, is creating it.
+            let id = try await context.repositories.volumes.get(tenant, name).metadata.id
+            guard let other = try await context.repositories.operations.latest(.createVolume, target: "\(id)") else {
+                throw error
+            }
+            try await finish(other)
+        }
+    }
+
+    private func perform<T>(_ method: MethodDescriptor, _ request: some Sendable, _ body: () async throws -> T)
+        async throws -> T
+    {
+        let (rule, caller) = (APIServices.rules[method.fullyQualifiedMethod] ?? .clusterAdmin, Caller.acting)
+        try rule.admit(caller, tenant: "\(tenant)")
+        let audited = AuditedCall.current?.step(method)
+        audited?.identify(caller)
+        audited?.describe(request, by: caller, rule)
+        await audited?.begin()
+        do {
+            let result = try await body()
+            await audited?.end(nil)
+            return result
+        } catch {
+            await audited?.end(error)
+            throw error
+        }
+    }
+
+    private func finish(_ operation: Operation) async throws {
+        let (operations, id) = (context.repositories.operations, operation.metadata.id)
+        try await withDeadline(.seconds(3600), "waiting for \(operation.spec.target)") {
+            for try await _ in operations.watch(operation.metadata) {
+                let status = try await operations.get(id).status
+                if status.state == .succeeded { return }
+                if status.state.isFinal {
+                    throw status.error ?? CoveyError(.cancelled, "operation \(id) was cancelled")
+                }
+            }
+            throw CancellationError()
+        }
+    }
+}

@@ -1,0 +1,97 @@
+import CoveyClient
+import CoveyModel
+import CoveyStore
+import Testing
+
+@Suite(.timeLimit(.minutes(5))) struct RunStepsTests {
+    private func request(_ image: String = "base", volumes: [VolumeMount] = []) -> MachineRequest {
+        var request = MachineRequest(image: image)
+        request.volumes = volumes
+        return request
+    }
+
+    @Test("a missing image is pulled, and its entrypoint gets the arguments")
+    func pull() async throws {
+        try await TestServer.with { server in
+            _ = try await server.addKernel()
+            let (records, request) = (server.repositories, request("example.test/db:1"))
+            #expect(await failure { try await server.call { try await $0.createMachine(request) } }?.code == .notFound)
+            let steps = RunSteps(pulls: true, command: CommandOverride(arguments: ["-c", "fsync=off"]))
+            async let made = server.call { try await $0.createMachine(request, steps: steps) }
+            try await until { try await !records.images.list().items.isEmpty }
+            let id = try await records.images.list().items[0].metadata.id
+            try await records.images.updateStatus(id) {
+                ($0.state, $0.configuration.entrypoint, $0.configuration.command) = (.ready, ["db"], ["serve"])
+            }
+            let pull = try #require(try await records.operations.latest(.buildImage, target: "\(id)"))
+            try await records.operations.updateStatus(pull.metadata.id) { $0.state = .succeeded }
+            #expect(try await made.subject.spec.program?.arguments == ["db", "-c", "fsync=off"])
+            let own = RunSteps(command: CommandOverride(entrypoint: []))
+            #expect(
+                try await server.call { try await $0.createMachine(request, steps: own) }.subject.spec.program?
+                    .arguments == ["serve"])
+        }
+    }
+
+    @Test("volumes are created, but not by a dry run or a request that is refused")
+    func volumes() async throws {
+        try await TestServer.with { server in
+            _ = (try await server.addKernel(), try await server.addImage("base"))
+            let (data, steps) = (VolumeMount(volume: "data", path: "/data"), RunSteps(createsVolumes: true))
+            var unknownKernel = request(volumes: [data])
+            unknownKernel.kernel = "absent"
+            let refused = [
+                unknownKernel, request(volumes: [VolumeMount(volume: "data", path: "relative")]),
+                request(volumes: [data, VolumeMount(volume: "absent", path: "/ro", readOnly: true)]),
+            ]
+            try await server.call { client in
+                for (request, code) in zip(refused, [ErrorCode.notFound, .invalid, .notFound]) {
+                    #expect(await failure { try await client.createMachine(request, steps: steps) }?.code == code)
+                }
+                _ = try await client.createMachine(request(volumes: [data]), steps: steps, dryRun: true)
+                #expect(try await client.listVolumes().isEmpty)
+                async let made = client.createMachine(request(volumes: [data]), steps: steps)
+                let records = server.repositories
+                try await until { try await !records.volumes.list().items.isEmpty }
+                let id = try await client.volume("data").metadata.id
+                try await records.volumes.updateStatus(id) { $0.state = .ready }
+                let creation = try #require(try await records.operations.latest(.createVolume, target: "\(id)"))
+                try await records.operations.updateStatus(creation.metadata.id) { $0.state = .succeeded }
+                #expect(try await made.subject.spec.volumeIDs == [id])
+            }
+        }
+    }
+
+    @Test("each step needs the permission of its own method")
+    func permissions() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            let token = try await cluster.token("vm:create volume:use", in: "default")
+            let requests = [
+                "volume:create": request(volumes: [VolumeMount(volume: "v", path: "/v")]),
+                "image:create": request("example.test/db"),
+            ]
+            for (permission, request) in requests {
+                let error = await failure {
+                    try await cluster.remote(token) {
+                        try await $0.createMachine(request, steps: RunSteps(pulls: true, createsVolumes: true))
+                    }
+                }
+                #expect(error?.code == .denied && error?.message.contains(permission) == true, "\(error as Any)")
+            }
+        }
+    }
+
+    @Test("the exit code of a deleted VM is found by its id, in its own tenant only")
+    func wait() async throws {
+        try await TestCluster.with { cluster in
+            let id = try await cluster.addMachine("job").metadata.id
+            async let waited = cluster.local("team") { try await $0.waitForExit("\(id)") }
+            try await cluster.repositories.machines.updateStatus(id) { $0.exitCode = 3 }
+            #expect(try await waited == 3)
+            try await cluster.repositories.machines.remove(id)
+            #expect(try await cluster.local("team") { try await $0.waitForExit("\(id)") } == 3)
+            #expect(await failure { try await cluster.local { try await $0.waitForExit("\(id)") } }?.code == .notFound)
+        }
+    }
+}
