@@ -30,6 +30,7 @@ let startsQuickly: [LinkerSetting] = [
 ]
 
 let asyncHTTPClient = Target.Dependency.product(name: "AsyncHTTPClient", package: "async-http-client")
+let asyncAlgorithms = Target.Dependency.product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
 let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
 let configuration = Target.Dependency.product(name: "Configuration", package: "swift-configuration")
 let grdb = Target.Dependency.product(name: "GRDB", package: "GRDB.swift")
@@ -162,7 +163,9 @@ let surfaces: [Target] = [
     module("CoveyConfiguration", ["CoveyModel", "CoveySystem", configuration, yams]),
     // What a stack's file says and what becomes of it; no I/O.
     module("CoveyStacks", ["CoveyModel", yams]),
-    module("CoveyClient", ["CoveyAPI", "CoveyModel", "CoveyPKI", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL]),
+    module(
+        "CoveyClient",
+        ["CoveyAPI", "CoveyModel", "CoveyPKI", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL, asyncAlgorithms]),
     module(
         "CoveyCLI",
         [
@@ -375,6 +378,7 @@ let package = Package(
         : [
             .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
             .package(url: "https://github.com/apple/swift-asn1", from: "1.3.0"),
+            .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.4"),
             .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
             .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0", traits: []),
             .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),

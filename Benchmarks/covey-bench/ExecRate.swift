@@ -15,7 +15,7 @@ struct ExecRate {
             try await execs(client, 3)
             for _ in 0..<pairs {
                 result["version"]?.append(
-                    try await seconds { for _ in 0..<calls { _ = try await client.version() } })
+                    try await seconds { for _ in 0..<calls { _ = try await client.system.version() } })
                 result["exec"]?.append(try await seconds { try await execs(client, calls) })
             }
             return result
@@ -24,7 +24,7 @@ struct ExecRate {
 
     private func execs(_ client: CoveyClient, _ count: Int) async throws {
         for _ in 0..<count {
-            let exit = try await client.exec(machine, Program(arguments: ["true"])) { _ in }
+            let exit = try await client.execs.run(machine, Program(arguments: ["true"])) { _ in }
             guard exit?.code == 0 else { throw CoveyError(.failure, "true exited with status \(exit?.code ?? -1)") }
         }
     }

@@ -40,7 +40,7 @@ struct Sessions {
         let source = AsyncInput(input)
         var given = ExecSource()
         given.standardInput = { await source.next() }
-        let exit = try await client.exec(
+        let exit = try await client.execs.run(
             machine, Program(arguments: ["cat"], standardInput: true), source: given
         ) { piece in
             guard case .stdout(let bytes) = piece else { return }

@@ -51,7 +51,7 @@ struct GlobalOptions: ParsableArguments, Sendable {
             if verbose { Standard.error("covey: \(target.endpoint), tenant \(client.tenant)\n") }
             let result = try await body(client)
             // Afterwards, since the first resource creates its tenant.
-            if let name, name != Tenant.standard.description, await client.lacksTenant() {
+            if let name, name != Tenant.standard.description, await client.tenants.lacksTenant() {
                 Standard.error("warning: tenant \(name) does not exist; see covey tenant ls\n")
             }
             return result

@@ -1,4 +1,4 @@
-internal import CoveyAPI
+package import CoveyAPI
 package import CoveyModel
 internal import CoveySystem
 internal import GRPCCore
@@ -9,8 +9,8 @@ internal import Glibc
 package struct CoveyClient: Sendable {
     typealias Transport = HTTP2ClientTransport.Posix
 
-    /// The daemon.
-    package let endpoint: DaemonEndpoint
+    /// The daemon; nil in its own process.
+    package let endpoint: DaemonEndpoint?
     /// The tenant of every call.
     package private(set) var tenant: String
     /// The same if the user has named it, and else empty: some requests are then about all tenants.
@@ -21,30 +21,9 @@ package struct CoveyClient: Sendable {
     package var timeout: Duration
 
     let outage = Outage()
-    var machines: Covey_V1_VirtualMachines.Client<Transport> { .init(wrapping: grpc) }
-    var consoles: Covey_V1_Consoles.Client<Transport> { .init(wrapping: grpc) }
-    var images: Covey_V1_Images.Client<Transport> { .init(wrapping: grpc) }
-    var kernels: Covey_V1_Kernels.Client<Transport> { .init(wrapping: grpc) }
-    var registries: Covey_V1_Registries.Client<Transport> { .init(wrapping: grpc) }
-    var volumes: Covey_V1_Volumes.Client<Transport> { .init(wrapping: grpc) }
-    var networks: Covey_V1_Networks.Client<Transport> { .init(wrapping: grpc) }
-    var snapshots: Covey_V1_Snapshots.Client<Transport> { .init(wrapping: grpc) }
-    var pools: Covey_V1_Pools.Client<Transport> { .init(wrapping: grpc) }
-    var tasks: Covey_V1_Tasks.Client<Transport> { .init(wrapping: grpc) }
-    var catalogs: Covey_V1_Catalogs.Client<Transport> { .init(wrapping: grpc) }
-    var operations: Covey_V1_Operations.Client<Transport> { .init(wrapping: grpc) }
-    var monitoring: Covey_V1_Monitoring.Client<Transport> { .init(wrapping: grpc) }
-    var nodes: Covey_V1_Nodes.Client<Transport> { .init(wrapping: grpc) }
-    var cluster: Covey_V1_Cluster.Client<Transport> { .init(wrapping: grpc) }
-    var system: Covey_V1_System.Client<Transport> { .init(wrapping: grpc) }
-    var shells: Covey_V1_Shells.Client<Transport> { .init(wrapping: grpc) }
-    var streams: Covey_V1_Streams.Client<Transport> { .init(wrapping: grpc) }
-    var events: Covey_V1_Events.Client<Transport> { .init(wrapping: grpc) }
-    var tenants: Covey_V1_Tenants.Client<Transport> { .init(wrapping: grpc) }
-    var audit: Covey_V1_Audit.Client<Transport> { .init(wrapping: grpc) }
     /// Tokens, roles and the caller's identity.
     package var access: AccessClient { AccessClient(client: self) }
-    let grpc: GRPCClient<Transport>
+    let grpc: GRPCClient<DaemonTransport>
 
     /// Runs `body` with a connection, which is cut behind it.
     ///
@@ -65,7 +44,7 @@ package struct CoveyClient: Sendable {
             config.backoff.initial = .milliseconds(50)
             config.backoff.max = .seconds(1)
         }
-        func with<T>(_ client: GRPCClient<Transport>, _ body: (CoveyClient) async throws -> T) async throws -> T {
+        func with<T>(_ client: GRPCClient<DaemonTransport>, _ body: (CoveyClient) async throws -> T) async throws -> T {
             // Its end is not waited for: a program that has its answer ends, and the goodbye takes as long as the call.
             let connections = Task { try await client.runConnections() }
             defer { connections.cancel() }
@@ -80,7 +59,7 @@ package struct CoveyClient: Sendable {
                     target: .unixDomainSocket(path: path, authority: "localhost"), transportSecurity: .plaintext,
                     config: config)
             } catch { throw CoveyError(.internalError, "cannot connect to \(endpoint)", cause: error) }
-            return try await with(GRPCClient(transport: transport), body)
+            return try await with(GRPCClient(transport: .socket(transport)), body)
         case .remote(let api):
             let remote = try RemoteConnection(api)
             var failure: CoveyError?
@@ -88,13 +67,13 @@ package struct CoveyClient: Sendable {
             for first in api.servers.indices {
                 let servers = Array(api.servers[first...] + api.servers[..<first])
                 let transport = try await remote.transport(to: servers, config: config)
-                let result = try await with(GRPCClient(transport: transport, interceptors: remote.interceptors)) {
+                let result = try await with(
+                    GRPCClient(transport: .socket(transport), interceptors: remote.interceptors)
+                ) {
                     client -> Result? in
                     var client = client
                     do {
-                        let own = try await client.access.probe(within: .seconds(first + 1 < servers.count ? 5 : 20))
-                        client.tenant = tenant ?? own.tenant
-                        client.isClusterWide = own.grants.contains { $0.tenant == nil }
+                        try await client.identify(within: .seconds(first + 1 < servers.count ? 5 : 20))
                     } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
                         failure = error
                         return nil
@@ -107,7 +86,23 @@ package struct CoveyClient: Sendable {
         }
     }
 
-    private init(_ client: GRPCClient<Transport>, endpoint: DaemonEndpoint, tenant: String?, timeout: Duration) {
+    /// A client for a front end in the daemon's process. Errors: ``ErrorCode/unauthenticated``.
+    ///
+    /// - Parameter tenant: The tenant of every call; nil is the caller's own.
+    package init(
+        _ api: any InProcessAPI, for caller: OuterCaller, tenant: String? = nil, timeout: Duration = .seconds(30)
+    ) async throws {
+        self.init(GRPCClient(transport: .inProcess(api, caller)), endpoint: nil, tenant: tenant, timeout: timeout)
+        if case .remote = caller { try await identify(within: timeout) }
+    }
+
+    private mutating func identify(within limit: Duration) async throws {
+        let own = try await access.probe(within: limit)
+        if namedTenant.isEmpty { tenant = own.tenant }
+        isClusterWide = own.grants.contains { $0.tenant == nil }
+    }
+
+    private init(_ client: GRPCClient<DaemonTransport>, endpoint: DaemonEndpoint?, tenant: String?, timeout: Duration) {
         self.endpoint = endpoint
         (self.tenant, namedTenant) = (tenant ?? "\(Tenant.standard)", tenant ?? "")
         (self.timeout, grpc) = (timeout, client)
@@ -231,7 +226,7 @@ package struct CoveyClient: Sendable {
     private func translate(_ error: any Error) -> CoveyError {
         guard let status = error as? RPCError else { return CoveyError.wrapping(error) }
         let sent = CoveyError(status)
-        if sent.code == .unavailable, !Task.isCancelled, !status.isFromDaemon {
+        if let endpoint, sent.code == .unavailable, !Task.isCancelled, !status.isFromDaemon {
             outage.record()
             var lost = CoveyError(
                 .unavailable, "the connection to the covey daemon at \(endpoint) was lost",
@@ -245,4 +240,53 @@ package struct CoveyClient: Sendable {
         }
         return sent
     }
+
+    /// All pages of a list.
+    func pages<Item: Sendable>(
+        _ page: @Sendable (String) async throws -> ([Item], String)
+    ) async throws -> [Item] {
+        var items: [Item] = []
+        var token = ""
+        repeat {
+            let now = token
+            let (more, next) = try await repeatable { try await page(now) }
+            items += more
+            token = next
+        } while !token.isEmpty
+        return items
+    }
+
+    /// A mutation, which is repeated safely.
+    func mutate(
+        _ call: @Sendable () async throws -> Covey_V1_VirtualMachineMutation
+    ) async throws -> Mutation<VirtualMachine> {
+        try await repeatable {
+            let answer = try await call()
+            return Mutation(
+                subject: try VirtualMachine(answer.virtualMachine),
+                operation: answer.hasOperation ? try Operation(answer.operation) : nil,
+                nodes: answer.nodes.map { NodeVerdict($0) })
+        }
+    }
+
+    /// How long a relay waits for a daemon that has gone to come back.
+    package static let patience = Duration.seconds(20)
+
+    /// For calls that wait for other nodes or for etcd.
+    var longOptions: CallOptions {
+        var options = options
+        options.timeout = .seconds(120)
+        return options
+    }
+}
+
+/// The calls of one part of the API.
+protocol ServiceClient: Sendable {
+    var client: CoveyClient { get }
+}
+
+extension ServiceClient {
+    var tenant: String { client.tenant }
+    var options: CallOptions { client.options }
+    var streamOptions: CallOptions { client.streamOptions }
 }

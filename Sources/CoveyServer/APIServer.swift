@@ -100,7 +100,7 @@ package final class APIServer: Sendable {
         logger.info("stopped serving")
     }
 
-    /// Serves over another transport, all of whose callers are one; for tests and for surfaces in this process.
+    /// Serves over another transport, all of whose callers are one; for tests.
     package func run<Transport: ServerTransport>(transport: Transport, as caller: Caller) async throws {
         let server = makeServer(transport, callers: .fixed(caller))
         try await withTaskCancellationHandler {
@@ -114,6 +114,15 @@ package final class APIServer: Sendable {
         } onCancel: {
             beginShutdown()
         }
+    }
+
+    /// Serves front ends in this process while `body` runs.
+    package func withInProcessAPI(_ body: (any InProcessAPI) async throws -> Void) async throws {
+        let api = FrontEndAPI()
+        async let _ = makeServer(api.local, callers: .peerCredentials).serve()
+        async let _ = makeServer(api.remote, callers: .remote(authenticator)).serve()
+        for transport in [api.local, api.remote] { await transport.waitUntilStarted() }
+        try await body(api)
     }
 
     /// Serves remote users and other nodes until it is cancelled; on a voter also hosts that want to join.
@@ -172,7 +181,7 @@ package final class APIServer: Sendable {
             context: context, authenticator: authenticator, limiter: limiter, audit: audit, shutdown: shutdown,
             recorded: recorded)
         try await context.http.run { address, onListening in
-            let transport = HTTPTransport()
+            let transport = DirectTransport()
             let server = makeServer(transport, callers: .remote(authenticator))
             let site = try HTTPSite(
                 context, transport: transport, monitoring: context.settings.remote.http == nil ? nil : monitoring)

@@ -55,8 +55,8 @@ import Testing
     @Test("all code that asks for the end of a VM has a row")
     func coverage() throws {
         let marks = [
-            "deleting = true", "wanted = .stopped", "= (.stopped,", "restartRequest +", "client.deleteMachine(",
-            "client.killMachine(", "client.stopMachine(",
+            "deleting = true", "wanted = .stopped", "= (.stopped,", "restartRequest +", "client.machines.delete(",
+            "client.machines.kill(", "client.machines.stop(",
         ]
         func files(_ path: String) throws -> [String] {
             guard try FileFacts(path).kind == .folder else { return path.hasSuffix(".swift") ? [path] : [] }

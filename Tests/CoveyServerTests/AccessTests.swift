@@ -51,7 +51,7 @@ import Testing
         try await TestServer.with(limit: RateLimit(perSecond: 0.001, burst: 3)) { test in
             let error = await failure {
                 try await test.call { client in
-                    for _ in 0..<4 { _ = try await client.version() }
+                    for _ in 0..<4 { _ = try await client.system.version() }
                 }
             }
             #expect(error?.code == .exhausted)
@@ -79,14 +79,14 @@ import Testing
         try await TestServer.with { test in
             try await test.addMachine("web")
             try await test.call { client in
-                #expect((await failure { try await client.stopMachine("web", requestID: "a b") })?.code == .invalid)
+                #expect((await failure { try await client.machines.stop("web", requestID: "a b") })?.code == .invalid)
             }
             let foreign = await failure {
-                try await CoveyClient.connect(to: test.endpoint, tenant: "Not a label") { try await $0.listMachines() }
+                try await CoveyClient.connect(to: test.endpoint, tenant: "Not a label") { try await $0.machines.list() }
             }
             #expect(foreign?.code == .invalid)
             let other = try await CoveyClient.connect(to: test.endpoint, tenant: "other") { client in
-                try await client.listMachines()
+                try await client.machines.list()
             }
             #expect(other.isEmpty)
         }
@@ -99,7 +99,7 @@ import Testing
             for (size, code) in [(8 << 20, ErrorCode.invalid), (17 << 20, .exhausted)] {
                 let error = await failure {
                     try await test.call { client in
-                        try await client.exec(
+                        try await client.execs.run(
                             "web", Program(arguments: [String(repeating: "x", count: size)])
                         ) { _ in }
                     }
@@ -142,7 +142,7 @@ import Testing
                 folder: parentFolder(test.settings.socket))
             let error = await failure { try await other.server.run() }
             #expect(error?.code == .conflict)
-            #expect(try await test.call { try await $0.version() }.version == "1.2.3")
+            #expect(try await test.call { try await $0.system.version() }.version == "1.2.3")
         }
     }
 
@@ -174,7 +174,7 @@ import Testing
     func noDaemon() async {
         let error = await failure {
             try await CoveyClient.connect(to: DaemonEndpoint(socket: "/tmp/cvy-api-nobody.sock")) {
-                try await $0.version()
+                try await $0.system.version()
             }
         }
         #expect(error?.code == .unavailable)

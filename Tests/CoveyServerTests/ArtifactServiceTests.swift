@@ -11,21 +11,21 @@ import Testing
     func images() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let made = try await client.buildImage(.debian(suite: ""))
+                let made = try await client.images.build(.debian(suite: ""))
                 #expect(made.subject.metadata.name == "debian")
                 #expect(made.subject.spec.source == .debian(suite: "bookworm"))
                 #expect(made.operation?.spec.kind == .buildImage)
-                let trixie = try await client.buildImage(.debian(suite: "trixie"))
+                let trixie = try await client.images.build(.debian(suite: "trixie"))
                 #expect(trixie.subject.metadata.name == "debian:trixie")
-                #expect(try await client.buildImage(.builtIn, name: "box").subject.spec.source == .builtIn)
-                let again = await failure { try await client.buildImage(.debian(suite: "")) }
+                #expect(try await client.images.build(.builtIn, name: "box").subject.spec.source == .builtIn)
+                let again = await failure { try await client.images.build(.debian(suite: "")) }
                 #expect(again?.code == .conflict)
                 #expect(again?.remedy != nil)
-                #expect((await failure { try await client.buildImage(.debian(suite: "-x")) })?.code == .invalid)
-                #expect(try await client.listImages().map(\.metadata.name) == ["box", "debian", "debian:trixie"])
-                #expect(try await client.image("debian").metadata.id == made.subject.metadata.id)
-                #expect((await failure { try await client.image("nobody") })?.code == .notFound)
-                let gone = try await client.deleteImage("box")
+                #expect((await failure { try await client.images.build(.debian(suite: "-x")) })?.code == .invalid)
+                #expect(try await client.images.list().map(\.metadata.name) == ["box", "debian", "debian:trixie"])
+                #expect(try await client.images.get("debian").metadata.id == made.subject.metadata.id)
+                #expect((await failure { try await client.images.get("nobody") })?.code == .notFound)
+                let gone = try await client.images.delete("box")
                 #expect(gone.subject.status.state == .deleting)
                 #expect(gone.operation?.spec.kind == .deleteImage)
             }
@@ -38,9 +38,9 @@ import Testing
             try await test.addKernel()
             try await test.addImage()
             try await test.call { client in
-                _ = try await client.createMachine(MachineRequest(image: "debian"))
-                #expect((await failure { try await client.deleteImage("debian") })?.code == .conflict)
-                #expect((await failure { try await client.deleteKernel("debian") })?.code == .conflict)
+                _ = try await client.machines.create(MachineRequest(image: "debian"))
+                #expect((await failure { try await client.images.delete("debian") })?.code == .conflict)
+                #expect((await failure { try await client.kernels.delete("debian") })?.code == .conflict)
             }
         }
     }
@@ -49,14 +49,14 @@ import Testing
     func debianKernel() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let made = try await client.importKernel(.debian, isDefault: false)
+                let made = try await client.kernels.importKernel(.debian, isDefault: false)
                 #expect(made.subject.metadata.name == "debian")
                 #expect(made.subject.spec.source == "debian")
                 #expect(made.subject.spec.isDefault)
                 #expect(made.operation?.spec.kind == .importKernel)
-                #expect((await failure { try await client.importKernel(.debian) })?.code == .conflict)
-                #expect(try await client.listKernels().map(\.metadata.name) == ["debian"])
-                #expect((await failure { try await client.kernel("nobody") })?.code == .notFound)
+                #expect((await failure { try await client.kernels.importKernel(.debian) })?.code == .conflict)
+                #expect(try await client.kernels.list().map(\.metadata.name) == ["debian"])
+                #expect((await failure { try await client.kernels.get("nobody") })?.code == .notFound)
             }
         }
     }
@@ -67,7 +67,7 @@ import Testing
             let left = Mutex(3)
             let modules = Mutex(1)
             try await test.call { client in
-                let made = try await client.importKernel(
+                let made = try await client.kernels.importKernel(
                     .file(
                         name: "linux-image-6.1.0-42-cloud-amd64_6.1.1_amd64.deb",
                         bytes: {
@@ -86,9 +86,9 @@ import Testing
                 let token = SpoolToken(made.subject.spec.source)
                 #expect(token?.token == "abc123")
                 #expect(token?.name == "linux-image-6.1.0-42-cloud-amd64_6.1.1_amd64.deb")
-                let default2 = try await client.setDefaultKernel("6.1.0-42-cloud-amd64")
+                let default2 = try await client.kernels.setDefault("6.1.0-42-cloud-amd64")
                 #expect(default2.spec.isDefault)
-                #expect(try await client.deleteKernel("6.1.0-42-cloud-amd64").operation?.spec.kind == .deleteKernel)
+                #expect(try await client.kernels.delete("6.1.0-42-cloud-amd64").operation?.spec.kind == .deleteKernel)
             }
             test.gateway.state.withLock { state in
                 #expect(state.spooled["abc123"]?[.kernel]?.count == 3000)
@@ -105,7 +105,7 @@ import Testing
             try await test.addKernel("taken")
             let error = await failure {
                 try await test.call { client in
-                    try await client.importKernel(.file(name: "x", bytes: { nil }, modules: nil), name: "taken")
+                    try await client.kernels.importKernel(.file(name: "x", bytes: { nil }, modules: nil), name: "taken")
                 }
             }
             #expect(error?.code == .conflict)
@@ -119,7 +119,7 @@ import Testing
             let good = try await test.addKernel("good", isDefault: false)
             let bad = try await test.addKernel("bad")
             try await test.repositories.kernels.updateStatus(bad.metadata.id) { $0.state = .failed }
-            let made = try await test.call { try await $0.createMachine(MachineRequest(image: "busybox")) }
+            let made = try await test.call { try await $0.machines.create(MachineRequest(image: "busybox")) }
             #expect(made.subject.spec.kernelID == good.metadata.id)
         }
     }
@@ -132,14 +132,14 @@ import Testing
             try await test.addKernel()
             let seen = Mutex<[Operation]>([])
             let last = try await test.call { client in
-                let made = try await client.createMachine(MachineRequest(image: "busybox"))
+                let made = try await client.machines.create(MachineRequest(image: "busybox"))
                 guard let operation = made.operation else { throw CoveyError(.failure, "there is no operation") }
                 let id = operation.metadata.id
                 try await test.repositories.operations.updateStatus(id) { status in
                     status.state = .running
                     status.stages = [OperationStage(name: "image", state: .running)]
                 }
-                return try await client.finish(operation) { now in
+                return try await client.operations.finish(operation) { now in
                     seen.withLock { $0.append(now) }
                     guard now.status.state == .running, now.status.stages.first?.done == 5 else { return }
                     try await test.repositories.operations.updateStatus(id) { $0.state = .succeeded }
@@ -156,12 +156,12 @@ import Testing
     func failures() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let first = try await client.buildImage(.debian(suite: ""))
-                let second = try await client.buildImage(.debian(suite: "sid"))
+                let first = try await client.images.build(.debian(suite: ""))
+                let second = try await client.images.build(.debian(suite: "sid"))
                 guard let failed = first.operation, let cancelled = second.operation else {
                     throw CoveyError(.failure, "there is no operation")
                 }
-                let asked = try await client.cancelOperation(cancelled.metadata.id.description)
+                let asked = try await client.operations.cancel(cancelled.metadata.id.description)
                 #expect(asked.spec.cancelRequested)
                 let why = CoveyError(.exhausted, "the disk is full", remedy: "free some")
                 try await test.repositories.operations.updateStatus(failed.metadata.id) { status in
@@ -169,13 +169,13 @@ import Testing
                     status.error = why
                 }
                 try await test.repositories.operations.updateStatus(cancelled.metadata.id) { $0.state = .cancelled }
-                #expect(await failure { try await client.finish(failed) } == why)
-                #expect((await failure { try await client.finish(cancelled) })?.code == .cancelled)
-                let late = await failure { try await client.cancelOperation(failed.metadata.id.description) }
+                #expect(await failure { try await client.operations.finish(failed) } == why)
+                #expect((await failure { try await client.operations.finish(cancelled) })?.code == .cancelled)
+                let late = await failure { try await client.operations.cancel(failed.metadata.id.description) }
                 #expect(late?.code == .conflict)
-                #expect(try await client.listOperations().count == 2)
-                #expect(try await client.operation(failed.metadata.id.description).status.state == .failed)
-                #expect((await failure { try await client.operation("nobody") }) != nil)
+                #expect(try await client.operations.list().count == 2)
+                #expect(try await client.operations.get(failed.metadata.id.description).status.state == .failed)
+                #expect((await failure { try await client.operations.get("nobody") }) != nil)
             }
         }
     }
@@ -192,14 +192,14 @@ import Testing
                     instance: InstanceID(random: 1), architecture: .amd64, kernelRelease: "6.1", cpus: 2,
                     memory: .gibibytes(4), version: "1.2.3"))
             try await test.call { client in
-                #expect(try await client.version() == test.settings.version)
-                #expect((await failure { try await client.nodeFacts() })?.code == .notFound)
+                #expect(try await client.system.version() == test.settings.version)
+                #expect((await failure { try await client.nodes.local() })?.code == .notFound)
                 _ = try await test.repositories.nodes.register(node)
-                #expect(try await client.nodeFacts().status == node.status)
-                #expect(try await client.leaks().map(\.id) == ["leak-1"])
-                try await client.purgeLeak("leak-1")
-                #expect(try await client.leaks().isEmpty)
-                #expect((await failure { try await client.purgeLeak("leak-1") })?.code == .notFound)
+                #expect(try await client.nodes.local().status == node.status)
+                #expect(try await client.system.leaks().map(\.id) == ["leak-1"])
+                try await client.system.purgeLeak("leak-1")
+                #expect(try await client.system.leaks().isEmpty)
+                #expect((await failure { try await client.system.purgeLeak("leak-1") })?.code == .notFound)
             }
         }
     }

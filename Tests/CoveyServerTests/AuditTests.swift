@@ -41,12 +41,12 @@ import Testing
     func calls() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                _ = try await client.createTenant("ci")
-                _ = try await client.listTenants()
-                #expect(await failure { try await client.setQuota(of: "typo", [.vms: 1]) }?.code == .notFound)
-                #expect(await failure { try await client.deleteTenant("default") }?.code == .conflict)
-                _ = await failure { try await client.joinCluster(advertise: "192.0.2.1", token: "s3cret", peers: []) }
-                let entries = try await client.listAudit(AuditFilter()).entries
+                _ = try await client.tenants.create("ci")
+                _ = try await client.tenants.list()
+                #expect(await failure { try await client.tenants.setQuota(of: "typo", [.vms: 1]) }?.code == .notFound)
+                #expect(await failure { try await client.tenants.delete("default") }?.code == .conflict)
+                _ = await failure { try await client.cluster.join(advertise: "192.0.2.1", token: "s3cret", peers: []) }
+                let entries = try await client.audit.list(AuditFilter()).entries
                 #expect(
                     entries.prefix(3).map { "\($0.method) \($0.resource ?? "") \($0.result)" } == [
                         "Tenants/Create ci ok", "Tenants/SetQuota typo \(ErrorCode.notFound.rawValue)",
@@ -55,7 +55,7 @@ import Testing
                 #expect(
                     entries.count == 4
                         && entries.allSatisfy { $0.subject == "uid:\(getuid())" && $0.source == "socket" })
-                #expect(try await client.verifyAudit() == [AuditVerdict(node: "a", entries: 8, problems: [])])
+                #expect(try await client.audit.verify() == [AuditVerdict(node: "a", entries: 8, problems: [])])
             }
             #expect(try !readText("\(parentFolder(test.settings.socket))/audit/000000000001.jsonl").contains("s3cret"))
         }

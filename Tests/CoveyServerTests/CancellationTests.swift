@@ -19,7 +19,7 @@ import Testing
                 try await test.server.run { isReady.finish() }
             }
             for await _ in ready {}
-            _ = try await test.call { try await $0.version() }
+            _ = try await test.call { try await $0.system.version() }
             for index in 0..<32 {
                 _ = try? connectUnix(test.settings.socket)
                 if index == round { running.cancel() }

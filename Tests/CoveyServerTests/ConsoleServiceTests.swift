@@ -16,7 +16,7 @@ import Testing
             let (input, type) = AsyncStream<[UInt8]>.makeStream()
             let error = await #expect(throws: CoveyError.self) {
                 try await test.call { client in
-                    try await client.console("web", who: "ann\u{1B}[2J", input: input) { output in
+                    try await client.streams.console("web", who: "ann\u{1B}[2J", input: input) { output in
                         gathered.all.withLock { $0.append(output) }
                         if output == .caughtUp { type.yield(Array("hi".utf8)) }
                         if output == .data(Array("hi".utf8)) { throw CoveyError(.cancelled, "enough") }
@@ -38,11 +38,11 @@ import Testing
             try await test.addMachine("web")
             for (exec, number, code) in [("nobody", Int32?.none, ErrorCode.notFound), ("main", 99, .invalid)] {
                 let error = await #expect(throws: CoveyError.self) {
-                    try await test.call { client in try await client.signal("web", exec: exec, number) }
+                    try await test.call { client in try await client.execs.signal("web", exec: exec, number) }
                 }
                 #expect(error?.code == code)
             }
-            try await test.call { client in try await client.signal("web", exec: "main") }
+            try await test.call { client in try await client.execs.signal("web", exec: "main") }
             #expect(test.gateway.state.withLock { $0.signals } == [15])
         }
     }

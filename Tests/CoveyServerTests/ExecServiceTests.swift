@@ -30,7 +30,7 @@ import Testing
             let position = Mutex(0)
             let gathered = Gathered()
             let exit = try await test.call { client in
-                try await client.exec(
+                try await client.execs.run(
                     "web", Program(arguments: ["false"], standardInput: true), id: "exec-1",
                     source: ExecSource(standardInput: {
                         position.withLock { position in
@@ -57,7 +57,7 @@ import Testing
             feed.yield(.resize(TerminalSize(columns: 80, rows: 24)))
             feed.yield(.signal(15))
             let exit = try await test.call { client in
-                try await client.exec(
+                try await client.execs.run(
                     "web", Program(arguments: ["cat"]), source: ExecSource(control: control)
                 ) { gathered.take($0) }
             }
@@ -74,7 +74,7 @@ import Testing
             let (control, feed) = AsyncStream<ExecInput>.makeStream()
             let call = Task {
                 try await test.call { client in
-                    try await client.exec(
+                    try await client.execs.run(
                         "web", Program(arguments: ["cat"]), id: "interrupted", source: ExecSource(control: control)
                     ) { gathered.take($0) }
                 }
@@ -97,7 +97,7 @@ import Testing
         try await TestServer.with { test in
             try await test.addMachine("web")
             let exit = try await test.call { client in
-                try await client.exec("web", Program(arguments: ["sleep"]), detach: true) { _ in }
+                try await client.execs.run("web", Program(arguments: ["sleep"]), detach: true) { _ in }
             }
             #expect(exit == nil)
             #expect(test.gateway.state.withLock { $0.commands.map(\.detach) } == [true])
@@ -111,16 +111,16 @@ import Testing
             try await test.addMachine("down", phase: .stopped)
             try await test.call { client in
                 let missing = await failure {
-                    try await client.exec("web", Program(arguments: ["missing"])) { _ in }
+                    try await client.execs.run("web", Program(arguments: ["missing"])) { _ in }
                 }
                 #expect(missing?.code == .notFound)
                 #expect(missing?.resource?.kind == "program")
-                let down = await failure { try await client.exec("down", Program(arguments: ["x"])) { _ in } }
+                let down = await failure { try await client.execs.run("down", Program(arguments: ["x"])) { _ in } }
                 #expect(down?.code == .conflict)
                 #expect(down?.remedy == "start it: covey vm start down")
-                let empty = await failure { try await client.exec("web", Program(arguments: [])) { _ in } }
+                let empty = await failure { try await client.execs.run("web", Program(arguments: [])) { _ in } }
                 #expect(empty?.code == .invalid)
-                let nobody = await failure { try await client.attach("web", exec: "nobody") { _ in } }
+                let nobody = await failure { try await client.execs.attach("web", exec: "nobody") { _ in } }
                 #expect(nobody?.code == .notFound)
             }
         }
@@ -133,7 +133,7 @@ import Testing
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask {
                     let exit = try await test.call { client in
-                        try await client.exec("web", Program(arguments: ["x"]), detach: true) { _ in }
+                        try await client.execs.run("web", Program(arguments: ["x"]), detach: true) { _ in }
                     }
                     #expect(exit == nil)
                 }
@@ -151,11 +151,11 @@ import Testing
         try await TestServer.with { test in
             try await test.addMachine("web", phase: .stopped)
             let gathered = Gathered()
-            let exit = try await test.call { try await $0.attach("web") { gathered.take($0) } }
+            let exit = try await test.call { try await $0.execs.attach("web") { gathered.take($0) } }
             #expect(exit == ExecExit(code: 7))
             #expect(gathered.output.withLock { $0 } == Array("kept\n".utf8))
             // There is nothing before the first byte.
-            _ = try await test.call { try await $0.attach("web", offsets: (stdout: -1, stderr: -1)) { _ in } }
+            _ = try await test.call { try await $0.execs.attach("web", offsets: (stdout: -1, stderr: -1)) { _ in } }
             let last = test.gateway.state.withLock { $0.attached.last }
             #expect(last?.stdoutOffset == 0 && last?.stderrOffset == 0)
         }
@@ -165,7 +165,7 @@ import Testing
     func leaves() async throws {
         try await TestServer.with { test in
             try await test.addMachine("web")
-            let call = Task { try await test.call { try await $0.attach("web", exec: "endless") { _ in } } }
+            let call = Task { try await test.call { try await $0.execs.attach("web", exec: "endless") { _ in } } }
             while test.gateway.state.withLock({ $0.attached.isEmpty }) { await Task.yield() }
             call.cancel()
             _ = await call.result
@@ -180,14 +180,14 @@ import Testing
             try await test.addMachine("web")
             try await test.call { client in
                 let gathered = Mutex("")
-                try await client.logs("web") { chunk in
+                try await client.execs.logs("web") { chunk in
                     gathered.withLock { $0 += String(decoding: chunk.bytes, as: UTF8.self) }
                 }
-                try await client.logs("web", exec: "main") { chunk in
+                try await client.execs.logs("web", exec: "main") { chunk in
                     gathered.withLock { $0 += String(decoding: chunk.bytes, as: UTF8.self) }
                 }
                 #expect(gathered.withLock { $0 } == "console\nlog of main\n")
-                #expect(try await client.execs("web").map(\.id) == ["main"])
+                #expect(try await client.execs.list("web").map(\.id) == ["main"])
             }
         }
     }
@@ -209,7 +209,7 @@ import Testing
                 for _ in 0..<streams {
                     group.addTask {
                         let error = await failure {
-                            try await test.call { try await $0.logs("web", follow: true) { _ in opened() } }
+                            try await test.call { try await $0.execs.logs("web", follow: true) { _ in opened() } }
                         }
                         #expect(error?.code == .unavailable && error?.message == "the covey daemon is stopping")
                     }

@@ -53,17 +53,17 @@ extension TestServer {
             try await test.addRunning("web-10x")
             let machines = test.repositories.machines
             try await test.call { client in
-                let asked = try await client.forkMachine("web", count: 3, requestID: "r")
+                let asked = try await client.machines.fork("web", count: 3, requestID: "r")
                 let request = try #require(asked.mutation.subject.spec.fork)
                 #expect(request.names == ["web-1", "web-3", "web-4"])
                 #expect(asked.mutation.operation?.spec.kind == .forkMachine)
                 #expect(asked.mutation.operation?.spec.target == ResourceReference("vm", "web"))
                 #expect(asked.left == ["published port 8080:80 of vm web"])
-                #expect(try await client.madeFork(asked) == nil)
+                #expect(try await client.machines.madeFork(asked) == nil)
 
-                let busy = await failure { try await client.forkMachine("web") }
+                let busy = await failure { try await client.machines.fork("web") }
                 #expect(busy?.code == .conflict && busy?.message == "vm web is already being forked")
-                let other = await failure { try await client.forkMachine("web", count: 4, requestID: "r") }
+                let other = await failure { try await client.machines.fork("web", count: 4, requestID: "r") }
                 #expect(other?.code == .conflict && other?.message.contains("request id r") == true)
 
                 // All that a repeat would be refused for, were it none.
@@ -75,16 +75,16 @@ extension TestServer {
                         stoodStillMilliseconds: 5)
                 }
                 let generation = try await machines.get(web.metadata.id).metadata.generation
-                let again = try await client.forkMachine("web", count: 3, requestID: "r")
+                let again = try await client.machines.fork("web", count: 3, requestID: "r")
                 #expect(again.mutation.operation?.metadata.id == asked.mutation.operation?.metadata.id)
                 #expect(again.mutation.subject.spec.fork == request)
                 #expect(try await machines.get(web.metadata.id).metadata.generation == generation)
 
-                let made = try #require(try await client.madeFork(asked))
+                let made = try #require(try await client.machines.madeFork(asked))
                 #expect(made.copies.map(\.metadata.name) == ["web-1", "web"])
                 #expect(made.outcome.stoodStillMilliseconds == 5)
                 try await machines.remove(copy.metadata.id)
-                #expect(try await client.madeFork(asked)?.copies.map(\.metadata.name) == ["web"])
+                #expect(try await client.machines.madeFork(asked)?.copies.map(\.metadata.name) == ["web"])
             }
         }
     }
@@ -97,10 +97,10 @@ extension TestServer {
             try await test.addRunning("shop-2")
             try await test.call { client in
                 func names(_ vm: String, _ count: Int?, _ name: String?) async throws -> [String]? {
-                    try await client.forkMachine(vm, count: count, as: name).mutation.subject.spec.fork?.names
+                    try await client.machines.fork(vm, count: count, as: name).mutation.subject.spec.fork?.names
                 }
                 for (count, name) in [(2, "shop"), (1, "shop-2"), (nil, "a")] as [(Int?, String)] {
-                    let taken = await failure { try await client.forkMachine("a", count: count, as: name) }
+                    let taken = await failure { try await client.machines.fork("a", count: count, as: name) }
                     let which = name == "a" ? "a" : "shop-2"
                     #expect(taken?.code == .conflict && taken?.message == "vm \(which) already exists")
                     #expect(taken?.remedy?.contains("covey vm rm \(which)") == true)
@@ -109,10 +109,10 @@ extension TestServer {
                     ("a", 1, "No"), ("a", 2, String(repeating: "x", count: 62)), (long, nil, nil),
                     ("a", 1, String(repeating: "x", count: 64)), ("a", 0, nil), ("a", -1, nil), ("a", 1001, nil),
                 ] as [(String, Int?, String?)] {
-                    let wrong = await failure { try await client.forkMachine(vm, count: count, as: name) }
+                    let wrong = await failure { try await client.machines.fork(vm, count: count, as: name) }
                     #expect(wrong?.code == .invalid && wrong?.remedy != nil, "\(vm) \(count ?? 0) \(name ?? "-")")
                 }
-                let untouched = try await client.machine("a")
+                let untouched = try await client.machines.get("a")
                 #expect(untouched.spec.fork == nil)
                 #expect(try await names("a", nil, nil) == ["a-1"])
                 #expect(try await names("b", 1, "shop") == ["shop"])
@@ -126,7 +126,7 @@ extension TestServer {
     func most() async throws {
         try await TestServer.withNode { test in
             try await test.addRunning("web")
-            let asked = try await test.call { try await $0.forkMachine("web", count: ForkRequest.mostCopies) }
+            let asked = try await test.call { try await $0.machines.fork("web", count: ForkRequest.mostCopies) }
             let names = asked.mutation.subject.spec.fork?.names
             #expect(names?.count == 1000 && names?.first == "web-1" && names?.last == "web-1000")
         }
@@ -167,7 +167,7 @@ extension TestServer {
                     if name == "deleting" { status.phase = .running }
                     if name == "other" { status.driver = .firecracker }
                 }
-                let error = await failure { try await test.call { try await $0.forkMachine(name) } }
+                let error = await failure { try await test.call { try await $0.machines.fork(name) } }
                 #expect(error?.code == code, "\(name): \(String(describing: error))")
                 #expect(error?.message.hasPrefix(message) == true, "\(error?.message ?? "")")
                 #expect(remedy.map { error?.remedy?.contains($0) == true } ?? true, "\(error?.remedy ?? "")")
@@ -181,16 +181,16 @@ extension TestServer {
         try await TestServer.with { test in
             try await test.addRunning("web")
             func fork() async -> CoveyError? {
-                await failure { try await test.call { try await $0.forkMachine("web") } }
+                await failure { try await test.call { try await $0.machines.fork("web") } }
             }
             #expect(await fork()?.code == .unsupported)
             try await test.addNode(forks: false)
             #expect(await fork()?.code == .unsupported)
             try await test.addNode()
-            #expect((await failure { try await test.call { try await $0.forkMachine("nobody") } })?.code == .notFound)
+            #expect((await failure { try await test.call { try await $0.machines.fork("nobody") } })?.code == .notFound)
             let elsewhere = await failure {
                 try await CoveyClient.connect(to: test.endpoint, tenant: "team", timeout: .seconds(10)) { client in
-                    try await client.forkMachine("web")
+                    try await client.machines.fork("web")
                 }
             }
             #expect(elsewhere?.code == .notFound)

@@ -22,20 +22,20 @@ import Testing
         try await TestServer.with { test in
             let base = try await addPulled(test, "base")
             try await test.call { client in
-                let made = try await client.tagImage("base", as: "team/app:2", requestID: "t")
+                let made = try await client.images.tag("base", as: "team/app:2", requestID: "t")
                 #expect(made.subject.spec.tagOf == base.metadata.id)
                 #expect(made.subject.spec.source == base.spec.source)
                 #expect(made.operation?.spec.kind == .buildImage)
-                let again = try await client.tagImage("base", as: "team/app:2", requestID: "t")
+                let again = try await client.images.tag("base", as: "team/app:2", requestID: "t")
                 #expect(again.subject.metadata.id == made.subject.metadata.id)
-                let taken = await failure { try await client.tagImage("base", as: "team/app:2") }
+                let taken = await failure { try await client.images.tag("base", as: "team/app:2") }
                 #expect(taken?.code == .conflict && taken?.remedy != nil)
-                let early = await failure { try await client.tagImage("team/app:2", as: "x") }
+                let early = await failure { try await client.images.tag("team/app:2", as: "x") }
                 #expect(early?.code == .conflict && early?.message.contains("pending") == true)
-                #expect((await failure { try await client.tagImage("base", as: "a b") })?.code == .invalid)
-                #expect((await failure { try await client.tagImage("nobody", as: "x") })?.code == .notFound)
+                #expect((await failure { try await client.images.tag("base", as: "a b") })?.code == .invalid)
+                #expect((await failure { try await client.images.tag("nobody", as: "x") })?.code == .notFound)
                 // Until the name is made, the content is needed.
-                #expect((await failure { try await client.deleteImage("base") })?.code == .conflict)
+                #expect((await failure { try await client.images.delete("base") })?.code == .conflict)
             }
         }
     }
@@ -64,17 +64,17 @@ import Testing
             }
             defer { node.cancel() }
             try await test.call { client in
-                _ = try await client.createMachine(MachineRequest(image: "used"))
-                let plan = try await client.pruneImages(all: true, dryRun: true)
+                _ = try await client.machines.create(MachineRequest(image: "used"))
+                let plan = try await client.images.prune(all: true, dryRun: true)
                 #expect(Set(plan.map(\.name)) == ["broken", "idle", "sha256:1"])
-                #expect(try await client.listImages().count == 4)
-                let first = try await client.pruneImages()
+                #expect(try await client.images.list().count == 4)
+                let first = try await client.images.prune()
                 #expect(Set(first.map(\.name)) == ["broken", "sha256:1"])
-                #expect(try await client.listImages().map(\.metadata.name) == ["built", "idle", "used"])
-                let second = try await client.pruneImages(all: true)
+                #expect(try await client.images.list().map(\.metadata.name) == ["built", "idle", "used"])
+                let second = try await client.images.prune(all: true)
                 #expect(second == [PrunedItem(kind: .image, name: "idle", freed: .mebibytes(3))])
-                #expect(try await client.listImages().map(\.metadata.name) == ["built", "used"])
-                #expect(try await client.pruneImages(all: true).isEmpty)
+                #expect(try await client.images.list().map(\.metadata.name) == ["built", "used"])
+                #expect(try await client.images.prune(all: true).isEmpty)
             }
             #expect(test.gateway.state.withLock { $0.asked }.contains([idle.metadata.id]))
         }
@@ -86,7 +86,7 @@ import Testing
             try await test.addImage("built")
             _ = try await addPulled(test, "idle")
             try await test.call { client in
-                let figures = try await client.diskUsage()
+                let figures = try await client.system.diskUsage()
                 #expect(figures == [DiskUsage(kind: .images, count: 2, reclaimable: ByteCount(1))])
             }
         }

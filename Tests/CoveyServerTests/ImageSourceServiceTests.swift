@@ -19,7 +19,8 @@ import Testing
         try await TestServer.with { test in
             let pieces = Mutex<[FilePiece]>([.bytes([1, 2]), .zeros(3), .bytes([4])])
             try await test.call { client in
-                let made = try await client.registerImage("web", file: "root.ext4", choices: ImageChoices(user: "u")) {
+                let made = try await client.images.register("web", file: "root.ext4", choices: ImageChoices(user: "u"))
+                {
                     pieces.withLock { $0.isEmpty ? nil : $0.removeFirst() }
                 }
                 #expect(made.subject.metadata.name == "web")
@@ -41,14 +42,14 @@ import Testing
             let taken = try await test.addImage("taken")
             let conflict = await failure {
                 try await test.call { client in
-                    try await client.registerImage(taken.metadata.name, file: "x") { nil }
+                    try await client.images.register(taken.metadata.name, file: "x") { nil }
                 }
             }
             #expect(conflict?.code == .conflict && conflict?.remedy?.contains("covey image rm taken") == true)
             test.gateway.state.withLock { #expect($0.discarded == ["abc123"]) }
             let bad = await failure {
                 try await test.call { client in
-                    try await client.registerImage("web", file: "x", choices: ImageChoices(initPath: "init")) { nil }
+                    try await client.images.register("web", file: "x", choices: ImageChoices(initPath: "init")) { nil }
                 }
             }
             #expect(bad?.code == .invalid)
@@ -65,22 +66,24 @@ import Testing
                 ]
             }
             try await test.call { client in
-                let made = try await client.pullImage(CatalogReference("acme/base"))
+                let made = try await client.images.pull(CatalogReference("acme/base"))
                 #expect(made.image.metadata.name == "acme/base" && made.image.spec.kernel == "6.1")
                 #expect(made.operation != nil)
-                #expect(try await client.kernel("6.1").spec.source == "catalog:acme/6.1")
-                let again = try await client.pullImage(CatalogReference("acme/base"))
+                #expect(try await client.kernels.get("6.1").spec.source == "catalog:acme/6.1")
+                let again = try await client.images.pull(CatalogReference("acme/base"))
                 #expect(again.image.metadata.id == made.image.metadata.id)
-                let both = try await client.pullImage(CatalogReference("acme/both", insecure: true), name: "b")
+                let both = try await client.images.pull(CatalogReference("acme/both", insecure: true), name: "b")
                 #expect(both.image.spec.source == .catalog(catalog: "acme", name: "both", insecure: true))
-                #expect(try await client.kernel("own").spec.source == "image:\(both.image.metadata.id)")
-                let kernel = try await client.importKernel(
+                #expect(try await client.kernels.get("own").spec.source == "image:\(both.image.metadata.id)")
+                let kernel = try await client.kernels.importKernel(
                     .catalog(CatalogReference("6.1", insecure: true)), name: "other")
                 #expect(kernel.subject.spec.source == "catalog-insecure:acme/6.1")
-                #expect(try await client.catalogEntries(kinds: [.kernel]).map(\.name) == ["6.1"])
-                #expect((await failure { try await client.pullImage(CatalogReference("acme/no")) })?.code == .notFound)
-                #expect((await failure { try await client.pullImage(CatalogReference("acme/6.1")) })?.code == .notFound)
-                let arm = await failure { try await client.pullImage(CatalogReference("acme/arm")) }
+                #expect(try await client.images.catalogEntries(kinds: [.kernel]).map(\.name) == ["6.1"])
+                #expect(
+                    (await failure { try await client.images.pull(CatalogReference("acme/no")) })?.code == .notFound)
+                #expect(
+                    (await failure { try await client.images.pull(CatalogReference("acme/6.1")) })?.code == .notFound)
+                let arm = await failure { try await client.images.pull(CatalogReference("acme/arm")) }
                 #expect(arm?.code == .unsupported)
             }
         }

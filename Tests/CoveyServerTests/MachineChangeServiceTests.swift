@@ -18,7 +18,7 @@ extension TestServer {
                 var request = MachineRequest(image: "debian")
                 request.name = "web"
                 request.networks = []
-                let made = try await client.createMachine(request).subject
+                let made = try await client.machines.create(request).subject
                 try await test.repositories.machines.updateStatus(made.metadata.id) { status in
                     status.phase = phase
                     status.shape = MachineShape(made.spec)
@@ -44,15 +44,15 @@ private func change(_ body: (inout MachineChange) -> Void) -> MachineChange {
                 change.labels = ["tier": "web"]
                 change.description = "the shop"
             }
-            let dry = try await client.changeMachine("web", wish, dryRun: true)
+            let dry = try await client.machines.change("web", wish, dryRun: true)
             #expect(dry.changes.map(\.field) == ["cpus", "description", "labels.tier"])
             #expect(dry.changes.map(\.applies) == [.nextStart, .now, .now])
-            #expect(try await client.machine("web").metadata.revision == made.metadata.revision)
-            let real = try await client.changeMachine("web", wish)
+            #expect(try await client.machines.get("web").metadata.revision == made.metadata.revision)
+            let real = try await client.machines.change("web", wish)
             #expect(real.changes == dry.changes)
-            let now = try await client.machine("web")
+            let now = try await client.machines.get("web")
             #expect(now.spec.cpus == 2 && now.spec.description == "the shop" && now.metadata.labels == ["tier": "web"])
-            #expect(try await client.listMachines(labels: ["tier": "web"]).count == 1)
+            #expect(try await client.machines.list(labels: ["tier": "web"]).count == 1)
         }
     }
 
@@ -70,7 +70,7 @@ private func change(_ body: (inout MachineChange) -> Void) -> MachineChange {
                 (.invalid, change { $0.stopTimeout = .seconds(9999) }),
             ]
             for (code, wish) in bad {
-                let error = await failure { try await client.changeMachine("web", wish) }
+                let error = await failure { try await client.machines.change("web", wish) }
                 #expect(error?.code == code, "\(wish.fingerprint): \(String(describing: error))")
                 #expect(error?.remedy != nil, "\(wish.fingerprint)")
             }
@@ -81,48 +81,48 @@ private func change(_ body: (inout MachineChange) -> Void) -> MachineChange {
     func revisions() async throws {
         try await TestServer.withMachine(.stopped) { _, client, made in
             let seen = made.metadata.revision
-            let first = try await client.changeMachine("web", change { $0.cpus = 2 }, revision: seen)
+            let first = try await client.machines.change("web", change { $0.cpus = 2 }, revision: seen)
             let late = await failure {
-                try await client.changeMachine("web", change { $0.cpus = 3 }, revision: seen)
+                try await client.machines.change("web", change { $0.cpus = 3 }, revision: seen)
             }
             #expect(late?.code == .conflict)
             #expect(late?.message.contains("\(seen)") == true)
             #expect(late?.message.contains("\(first.machine.metadata.revision)") == true)
             let dry = await failure {
-                try await client.changeMachine("web", change { $0.cpus = 3 }, dryRun: true, revision: seen)
+                try await client.machines.change("web", change { $0.cpus = 3 }, dryRun: true, revision: seen)
             }
             #expect(dry?.code == .conflict)
-            #expect(try await client.machine("web").spec.cpus == 2)
+            #expect(try await client.machines.get("web").spec.cpus == 2)
         }
     }
 
     @Test("a protected machine is not deleted, whatever way, before that is taken back")
     func protection() async throws {
         try await TestServer.withMachine(.stopped) { _, client, _ in
-            _ = try await client.updateMachine("web", change { $0.protected = true })
-            #expect(try await client.machine("web").spec.protected)
+            _ = try await client.machines.update("web", change { $0.protected = true })
+            #expect(try await client.machines.get("web").spec.protected)
             for force in [false, true] {
-                let error = await failure { try await client.deleteMachine("web", force: force) }
+                let error = await failure { try await client.machines.delete("web", force: force) }
                 #expect(error?.code == .conflict && error?.remedy?.contains("covey vm protect --off web") == true)
             }
-            _ = try await client.updateMachine("web", change { $0.protected = false })
-            #expect(try await client.deleteMachine("web").subject.spec.deleting)
+            _ = try await client.machines.update("web", change { $0.protected = false })
+            #expect(try await client.machines.delete("web").subject.spec.deleting)
         }
     }
 
     @Test("a machine is copied while it is stopped, and refused with the way there while it runs")
     func clones() async throws {
         try await TestServer.withMachine(.running) { test, client, made in
-            let refused = await failure { try await client.cloneMachine("web", as: "shop") }
+            let refused = await failure { try await client.machines.clone("web", as: "shop") }
             #expect(refused?.code == .conflict && refused?.remedy?.contains("covey vm stop web") == true)
             try await test.repositories.machines.updateStatus(made.metadata.id) { $0.phase = .stopped }
-            #expect((await failure { try await client.cloneMachine("web", as: "web") })?.code == .conflict)
-            #expect((await failure { try await client.cloneMachine("web", as: "No") })?.code == .invalid)
-            #expect((await failure { try await client.cloneMachine("nobody", as: "shop") })?.code == .notFound)
-            let cloned = try await client.cloneMachine("web", as: "shop", requestID: "r")
+            #expect((await failure { try await client.machines.clone("web", as: "web") })?.code == .conflict)
+            #expect((await failure { try await client.machines.clone("web", as: "No") })?.code == .invalid)
+            #expect((await failure { try await client.machines.clone("nobody", as: "shop") })?.code == .notFound)
+            let cloned = try await client.machines.clone("web", as: "shop", requestID: "r")
             #expect(cloned.mutation.operation?.spec.kind == .cloneMachine)
             #expect(cloned.mutation.subject.spec.source?.name == "web")
-            let again = try await client.cloneMachine("web", as: "shop", requestID: "r")
+            let again = try await client.machines.clone("web", as: "shop", requestID: "r")
             #expect(again.mutation.subject.metadata.id == cloned.mutation.subject.metadata.id)
         }
     }

@@ -20,18 +20,18 @@ import Testing
             request.ttl = .seconds(60)
             let wish = request
             try await test.call { client in
-                let operations = try await client.listOperations()
-                let planned = try await client.createMachine(wish, dryRun: true)
+                let operations = try await client.operations.list()
+                let planned = try await client.machines.create(wish, dryRun: true)
                 #expect(planned.operation == nil)
                 let (metadata, spec) = (planned.subject.metadata, planned.subject.spec)
                 #expect(metadata.name == "web" && metadata.labels == ["a": "b"])
                 #expect(spec.imageID == image.metadata.id && spec.kernelID == kernel.metadata.id && spec.cpus == 2)
                 #expect(spec.expiresAt == metadata.createdAt.advanced(by: .seconds(60)))
                 #expect(spec.networks == [NetworkAttachment(network: "default")])
-                #expect(try await client.listMachines().isEmpty)
-                #expect(try await client.listNetworks().isEmpty)
-                #expect(try await client.listOperations() == operations)
-                let made = try await client.createMachine(wish).subject
+                #expect(try await client.machines.list().isEmpty)
+                #expect(try await client.networks.list().isEmpty)
+                #expect(try await client.operations.list() == operations)
+                let made = try await client.machines.create(wish).subject
                 #expect(made.spec.imageID == spec.imageID && made.spec.networks.count == 1)
             }
         }
@@ -43,16 +43,16 @@ import Testing
             try await test.addKernel()
             try await test.call { client in
                 for name in ["busybox", "alpine:3.20"] {
-                    let planned = try await client.createMachine(MachineRequest(image: name), dryRun: true).subject
+                    let planned = try await client.machines.create(MachineRequest(image: name), dryRun: true).subject
                     #expect(planned.spec.image == name && planned.spec.imageID == nil && planned.spec.kernelID != nil)
                 }
-                #expect(try await client.listImages().isEmpty)
+                #expect(try await client.images.list().isEmpty)
                 let missing = await failure {
-                    try await client.createMachine(MachineRequest(image: "debian"), dryRun: true)
+                    try await client.machines.create(MachineRequest(image: "debian"), dryRun: true)
                 }
                 #expect(missing?.code == .notFound && missing?.remedy == "build it: covey image build debian")
                 let nobodys = await failure {
-                    try await client.createMachine(MachineRequest(image: "MyApp"), dryRun: true)
+                    try await client.machines.create(MachineRequest(image: "MyApp"), dryRun: true)
                 }
                 #expect(nobodys?.code == .notFound, "no registry can have it")
             }
@@ -72,10 +72,10 @@ import Testing
                     var request = MachineRequest(image: "acme/base")
                     request.kernel = kernel
                     let wish = request
-                    let refused = await failure { try await client.createMachine(wish, dryRun: true) }
+                    let refused = await failure { try await client.machines.create(wish, dryRun: true) }
                     #expect(refused?.code == expected, "\(kernel)")
                 }
-                let kernels = try await client.listKernels()
+                let kernels = try await client.kernels.list()
                 #expect(kernels.isEmpty)
             }
         }
@@ -90,14 +90,14 @@ import Testing
                     var request = MachineRequest(image: "busybox")
                     change(&request)
                     let wish = request
-                    return await failure { try await client.createMachine(wish, dryRun: true) }?.code
+                    return await failure { try await client.machines.create(wish, dryRun: true) }?.code
                 }
                 #expect(await code { _ in } == .notFound, "there is no kernel")
                 try await test.addKernel()
                 var first = MachineRequest(image: "busybox")
                 first.name = "web"
                 first.ports = PublishedPort.list("8080:80") ?? []
-                _ = try await client.createMachine(first)
+                _ = try await client.machines.create(first)
                 #expect(await code { $0.name = "web" } == .conflict)
                 #expect(await code { $0.ports = PublishedPort.list("8080:90") ?? [] } == .conflict)
                 #expect(await code { $0.kernel = "6.1" } == .notFound)
@@ -105,7 +105,7 @@ import Testing
                 #expect(await code { $0.volumes = [VolumeMount(volume: "data", path: "/data")] } == .notFound)
                 #expect(await code { $0.cpus = 0 } == .invalid)
                 #expect(await code { $0.name = "other" } == nil)
-                #expect(try await client.listMachines().count == 1)
+                #expect(try await client.machines.list().count == 1)
             }
         }
     }

@@ -14,22 +14,22 @@ import Testing
             try await test.addMachine("early", phase: .starting)
             try await test.call { client in
                 for name in ["down", "early"] {
-                    let refused = await failure { try await client.pauseMachine(name) }
+                    let refused = await failure { try await client.machines.pause(name) }
                     #expect(refused?.code == .conflict && refused?.remedy == "covey vm start \(name)")
                 }
-                #expect((await failure { try await client.resumeMachine("down") })?.code == .conflict)
-                let paused = try await client.pauseMachine("web", requestID: "p")
+                #expect((await failure { try await client.machines.resume("down") })?.code == .conflict)
+                let paused = try await client.machines.pause("web", requestID: "p")
                 #expect(paused.subject.spec.wanted == .paused && paused.operation?.spec.kind == .pauseMachine)
-                let again = try await client.pauseMachine("web", requestID: "p")
+                let again = try await client.machines.pause("web", requestID: "p")
                 #expect(again.operation?.metadata.id == paused.operation?.metadata.id)
             }
             try await test.repositories.machines.updateStatus(machine.metadata.id) { $0.phase = .paused }
             try await test.call { client in
-                #expect(try await client.pauseMachine("web").subject.spec.wanted == .paused)
-                let resumed = try await client.resumeMachine("web")
+                #expect(try await client.machines.pause("web").subject.spec.wanted == .paused)
+                let resumed = try await client.machines.resume("web")
                 #expect(resumed.subject.spec.wanted == .running && resumed.operation?.spec.kind == .resumeMachine)
-                #expect(try await client.resumeMachine("web").subject.spec.wanted == .running)
-                let started = try await client.startMachine("web")
+                #expect(try await client.machines.resume("web").subject.spec.wanted == .running)
+                let started = try await client.machines.start("web")
                 #expect(started.subject.spec.wanted == .running)
             }
         }
@@ -47,28 +47,28 @@ import Testing
                 request.startAtBoot = true
                 request.onHostShutdown = .stayDown
                 request.health = HealthCheck(HealthCheck.probe(.tcp(port: 80)), action: .restart)
-                let made = try await client.createMachine(request, requestID: "r")
+                let made = try await client.machines.create(request, requestID: "r")
                 let spec = made.subject.spec
                 #expect(spec.expiresAt == made.subject.metadata.createdAt.advanced(by: .seconds(3600)))
                 #expect(spec.idleStopMilliseconds == 600_000 && spec.startAtBoot && spec.onHostShutdown == .stayDown)
                 #expect(spec.health == request.health)
-                let again = try await client.createMachine(request, requestID: "r")
+                let again = try await client.machines.create(request, requestID: "r")
                 #expect(again.subject.metadata.id == made.subject.metadata.id)
                 request.ttl = .seconds(60)
                 let other = request
-                #expect((await failure { try await client.createMachine(other, requestID: "r") })?.code == .conflict)
+                #expect((await failure { try await client.machines.create(other, requestID: "r") })?.code == .conflict)
 
                 var change = MachineChange()
                 change.life.expiry = .after(.seconds(60))
                 change.life.health = .removal
-                let changed = try await client.updateMachine("web", change)
+                let changed = try await client.machines.update("web", change)
                 #expect(changed.spec.expiresAt == Timestamp(milliseconds: 1_700_000_060_000))
                 #expect(changed.spec.health == nil && changed.spec.startAtBoot)
                 change = MachineChange()
                 change.life.expiry = .never
                 change.life.idleStop = .never
                 change.life.startAtBoot = false
-                let plain = try await client.updateMachine("web", change).spec
+                let plain = try await client.machines.update("web", change).spec
                 #expect(plain.expiresAt == nil && plain.idleStopMilliseconds == nil && !plain.startAtBoot)
             }
         }
@@ -92,7 +92,7 @@ import Testing
         let wish = request
         try await TestServer.with { test in
             try await test.addKernel()
-            let error = await failure { try await test.call { try await $0.createMachine(wish) } }
+            let error = await failure { try await test.call { try await $0.machines.create(wish) } }
             #expect(error?.code == .invalid)
         }
     }
@@ -105,7 +105,7 @@ import Testing
             change.life.health = HealthChange()
             change.life.health?.failures = 2
             let wish = change
-            let error = await failure { try await test.call { try await $0.updateMachine("web", wish) } }
+            let error = await failure { try await test.call { try await $0.machines.update("web", wish) } }
             #expect(error?.code == .invalid && error?.remedy?.contains("--health") == true)
         }
     }
@@ -121,7 +121,7 @@ import Testing
                     memory: .gibibytes(1), version: "1"))
             try await test.repositories.nodes.register(node)
             let unknown = await failure {
-                try await test.call { try await $0.shutDownHost(within: nil, cancel: false) }
+                try await test.call { try await $0.system.shutDownHost(within: nil, cancel: false) }
             }
             #expect(unknown?.code == .unavailable)
             try await test.repositories.nodes.updateStatus(test.node) { $0.bootID = "boot" }
@@ -138,7 +138,7 @@ import Testing
             _ = try await machines.updateSpec(stopped) { $0.wanted = .stopped }
             _ = try await machines.updateSpec(paused) { $0.wanted = .paused }
             _ = try await machines.updateSpec(down) { $0.onHostShutdown = .stayDown }
-            async let answer = test.call { try await $0.shutDownHost(within: .seconds(30), cancel: false) }
+            async let answer = test.call { try await $0.system.shutDownHost(within: .seconds(30), cancel: false) }
             for try await _ in machines.watch() {
                 var held: [VirtualMachine] = []
                 for id in [web, paused, down, crashed] { held.append(try await machines.get(id)) }
@@ -153,7 +153,7 @@ import Testing
             #expect(ends.allSatisfy { $0.isDone && $0.phase == .stopped })
             #expect(try await machines.get(stopped).spec.hold == nil)
 
-            let back = try await test.call { try await $0.shutDownHost(within: nil, cancel: true) }
+            let back = try await test.call { try await $0.system.shutDownHost(within: nil, cancel: true) }
             #expect(Set(back.map(\.name)) == ["web", "paused", "down", "crashed"])
             #expect(try await machines.get(web).spec.hold == nil)
             #expect(try await machines.get(down).spec.wanted == .stopped)
@@ -173,9 +173,9 @@ import Testing
                         id: test.node, name: "node", tenant: "default", createdAt: Timestamp(milliseconds: 0)),
                     status: status))
             try await test.addMachine("web")
-            let ends = try await test.call { try await $0.shutDownHost(within: .seconds(1), cancel: false) }
+            let ends = try await test.call { try await $0.system.shutDownHost(within: .seconds(1), cancel: false) }
             #expect(ends == [MachineShutdown(name: "web", isDone: false, phase: .running)])
-            let started = try await test.call { try await $0.startMachine("web") }
+            let started = try await test.call { try await $0.machines.start("web") }
             #expect(started.subject.spec.hold == nil)
         }
     }

@@ -18,7 +18,7 @@ import Testing
                 request.labels = ["a": "b"]
                 request.cpus = 2
                 request.memory = .mebibytes(512)
-                return try await client.createMachine(request)
+                return try await client.machines.create(request)
             }
             #expect(made.subject.metadata.name == "web")
             #expect(made.subject.metadata.labels == ["a": "b"])
@@ -35,12 +35,12 @@ import Testing
     func builtIn() async throws {
         try await TestServer.with { test in
             try await test.addKernel()
-            let made = try await test.call { try await $0.createMachine(MachineRequest(image: "busybox")) }
+            let made = try await test.call { try await $0.machines.create(MachineRequest(image: "busybox")) }
             let image = try await test.repositories.images.get(.standard, "busybox")
             #expect(image.spec.source == .builtIn)
             #expect(made.subject.spec.imageID == image.metadata.id)
             #expect(made.subject.metadata.name.hasPrefix("busybox-"))
-            let second = try await test.call { try await $0.createMachine(MachineRequest(image: "busybox")) }
+            let second = try await test.call { try await $0.machines.create(MachineRequest(image: "busybox")) }
             #expect(second.subject.spec.imageID == image.metadata.id)
         }
     }
@@ -50,7 +50,7 @@ import Testing
         try await TestServer.with { test in
             try await test.addKernel()
             let image = try await test.addImage("debian")
-            let made = try await test.call { try await $0.createMachine(MachineRequest(image: "debian:bookworm")) }
+            let made = try await test.call { try await $0.machines.create(MachineRequest(image: "debian:bookworm")) }
             #expect(made.subject.spec.imageID == image.metadata.id)
         }
     }
@@ -59,20 +59,20 @@ import Testing
     func remedies() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let noKernel = await failure { try await client.createMachine(MachineRequest(image: "busybox")) }
+                let noKernel = await failure { try await client.machines.create(MachineRequest(image: "busybox")) }
                 #expect(noKernel?.code == .notFound)
                 #expect(noKernel?.remedy == "import one: covey kernel import debian")
                 try await test.addKernel()
-                let noImage = await failure { try await client.createMachine(MachineRequest(image: "debian")) }
+                let noImage = await failure { try await client.machines.create(MachineRequest(image: "debian")) }
                 #expect(noImage?.code == .notFound)
                 #expect(noImage?.remedy == "build it: covey image build debian")
                 var request = MachineRequest(image: "busybox")
                 request.kernel = "6.1"
                 let other = request
-                let named = await failure { try await client.createMachine(other) }
+                let named = await failure { try await client.machines.create(other) }
                 #expect(named?.code == .notFound)
                 #expect(named?.resource == ResourceReference("kernel", "6.1"))
-                #expect((await failure { try await client.machine("nobody") })?.code == .notFound)
+                #expect((await failure { try await client.machines.get("nobody") })?.code == .notFound)
             }
             #expect(try await test.repositories.machines.list().items.isEmpty)
         }
@@ -101,7 +101,7 @@ import Testing
         try await TestServer.with { test in
             try await test.addKernel()
             try await test.addImage()
-            let error = await failure { try await test.call { try await $0.createMachine(wish) } }
+            let error = await failure { try await test.call { try await $0.machines.create(wish) } }
             #expect(error?.code == .invalid)
             #expect(try await test.repositories.machines.list().items.isEmpty)
         }
@@ -171,7 +171,7 @@ import Testing
             var request = MachineRequest(image: "busybox")
             request.name = "web"
             let wish = request
-            let error = await failure { try await test.call { try await $0.createMachine(wish) } }
+            let error = await failure { try await test.call { try await $0.machines.create(wish) } }
             #expect(error?.code == .conflict)
         }
     }
@@ -182,15 +182,15 @@ import Testing
             try await test.addKernel()
             try await test.call { client in
                 let request = MachineRequest(image: "busybox")
-                let first = try await client.createMachine(request, requestID: "request-1")
-                let second = try await client.createMachine(request, requestID: "request-1")
+                let first = try await client.machines.create(request, requestID: "request-1")
+                let second = try await client.machines.create(request, requestID: "request-1")
                 #expect(first.subject.metadata.id == second.subject.metadata.id)
                 #expect(first.operation?.metadata.id == second.operation?.metadata.id)
                 let name = first.subject.metadata.name
-                let stop = try await client.stopMachine(name, requestID: "request-2")
-                let again = try await client.stopMachine(name, requestID: "request-2")
+                let stop = try await client.machines.stop(name, requestID: "request-2")
+                let again = try await client.machines.stop(name, requestID: "request-2")
                 #expect(stop.operation?.metadata.id == again.operation?.metadata.id)
-                let reused = await failure { try await client.startMachine(name, requestID: "request-2") }
+                let reused = await failure { try await client.machines.start(name, requestID: "request-2") }
                 #expect(reused?.code == .conflict)
             }
             #expect(try await test.repositories.machines.list().items.count == 1)
@@ -202,26 +202,26 @@ import Testing
         try await TestServer.with { test in
             try await test.addMachine("web")
             try await test.call { client in
-                let stopped = try await client.stopMachine("web", timeout: .seconds(3))
+                let stopped = try await client.machines.stop("web", timeout: .seconds(3))
                 #expect(stopped.subject.spec.wanted == .stopped)
                 #expect(stopped.subject.spec.stopTimeout == .seconds(3))
                 #expect(stopped.operation?.spec.kind == .stopMachine)
-                #expect(try await client.stopMachine("web", force: true).operation?.spec.kind == .killMachine)
-                let started = try await client.startMachine("web")
+                #expect(try await client.machines.stop("web", force: true).operation?.spec.kind == .killMachine)
+                let started = try await client.machines.start("web")
                 #expect(started.subject.spec.wanted == .running)
-                let restarted = try await client.restartMachine("web")
+                let restarted = try await client.machines.restart("web")
                 #expect(restarted.subject.spec.restartRequest == 1)
-                #expect(try await client.killMachine("web").operation?.spec.kind == .killMachine)
-                let signalled = try await client.killMachine("web", signal: 1)
+                #expect(try await client.machines.kill("web").operation?.spec.kind == .killMachine)
+                let signalled = try await client.machines.kill("web", signal: 1)
                 #expect(signalled.operation == nil)
                 #expect(test.gateway.state.withLock { $0.signals } == [1])
-                let busy = await failure { try await client.deleteMachine("web") }
+                let busy = await failure { try await client.machines.delete("web") }
                 #expect(busy?.code == .conflict)
                 #expect(busy?.remedy?.contains("covey vm rm -f web") == true)
-                let deleted = try await client.deleteMachine("web", force: true)
+                let deleted = try await client.machines.delete("web", force: true)
                 #expect(deleted.subject.spec.deleting)
-                #expect((await failure { try await client.startMachine("web") })?.code == .conflict)
-                #expect((await failure { try await client.killMachine("web", signal: 99) })?.code == .invalid)
+                #expect((await failure { try await client.machines.start("web") })?.code == .conflict)
+                #expect((await failure { try await client.machines.kill("web", signal: 99) })?.code == .invalid)
             }
         }
     }
@@ -232,21 +232,21 @@ import Testing
             let machine = try await test.addMachine("web")
             try await test.addMachine("db")
             try await test.call { client in
-                let renamed = try await client.renameMachine("web", to: "shop", requestID: "r")
+                let renamed = try await client.machines.rename("web", to: "shop", requestID: "r")
                 #expect(renamed.metadata.name == "shop" && renamed.metadata.id == machine.metadata.id)
                 #expect(renamed.metadata.generation == machine.metadata.generation + 1)
-                #expect(try await client.renameMachine("web", to: "shop", requestID: "r") == renamed)
-                let again = await failure { try await client.renameMachine("web", to: "shop") }
+                #expect(try await client.machines.rename("web", to: "shop", requestID: "r") == renamed)
+                let again = await failure { try await client.machines.rename("web", to: "shop") }
                 #expect(again?.code == .notFound && again?.remedy != nil)
-                let taken = await failure { try await client.renameMachine("shop", to: "db") }
+                let taken = await failure { try await client.machines.rename("shop", to: "db") }
                 #expect(taken?.code == .conflict && taken?.message == "vm db already exists")
                 for name in ["", "Shop", "a.b", "-a"] {
-                    #expect((await failure { try await client.renameMachine("shop", to: name) })?.code == .invalid)
+                    #expect((await failure { try await client.machines.rename("shop", to: name) })?.code == .invalid)
                 }
-                #expect((await failure { try await client.renameMachine("", to: "x") })?.code == .invalid)
-                let byID = try await client.renameMachine(machine.metadata.id.description, to: "web")
+                #expect((await failure { try await client.machines.rename("", to: "x") })?.code == .invalid)
+                let byID = try await client.machines.rename(machine.metadata.id.description, to: "web")
                 #expect(byID.metadata.name == "web")
-                let all = try await client.listMachines()
+                let all = try await client.machines.list()
                 #expect(all.map(\.metadata.name) == ["db", "web"])
             }
         }
@@ -257,10 +257,10 @@ import Testing
         try await TestServer.with { test in
             for number in 0..<7 { try await test.addMachine("vm-\(number)") }
             try await test.call { client in
-                let all = try await client.listMachines()
+                let all = try await client.machines.list()
                 #expect(all.map(\.metadata.name) == (0..<7).map { "vm-\($0)" })
-                #expect(try await client.listMachines(labels: ["tier": "db"]).isEmpty)
-                #expect(try await client.machine("vm-3").metadata.labels == ["tier": "web"])
+                #expect(try await client.machines.list(labels: ["tier": "db"]).isEmpty)
+                #expect(try await client.machines.get("vm-3").metadata.labels == ["tier": "web"])
             }
         }
     }
@@ -270,7 +270,7 @@ import Testing
         try await TestServer.with { test in
             let machine = try await test.addMachine("web", phase: .starting)
             let seen = try await test.call { client in
-                try await client.watchMachines("web") { event -> MachinePhase? in
+                try await client.machines.watch("web") { event -> MachinePhase? in
                     switch event {
                     case .synced:
                         try await test.repositories.machines.updateStatus(machine.metadata.id) { $0.phase = .running }
@@ -289,7 +289,7 @@ import Testing
         try await TestServer.with { test in
             let machine = try await test.addMachine("web", phase: .stopped)
             let name = try await test.call { client in
-                try await client.watchMachines("web") { event -> String? in
+                try await client.machines.watch("web") { event -> String? in
                     switch event {
                     case .synced:
                         try await test.repositories.machines.remove(machine.metadata.id)

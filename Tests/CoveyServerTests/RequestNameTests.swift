@@ -11,10 +11,10 @@ import Testing
         try await TestCluster.with { cluster in
             try await cluster.addBase()
             for name in ["1 b!", "1/..", "1" + String(repeating: "a", count: 255)] {
-                let error = await failure { try await cluster.local { try await $0.tagImage("base", as: name) } }
+                let error = await failure { try await cluster.local { try await $0.images.tag("base", as: name) } }
                 #expect(error?.code == .invalid && error?.remedy != nil, "\(name)")
             }
-            try await cluster.local { _ = try await $0.tagImage("base", as: "127.0.0.1:5000/app:1") }
+            try await cluster.local { _ = try await $0.images.tag("base", as: "127.0.0.1:5000/app:1") }
         }
     }
 
@@ -29,13 +29,13 @@ import Testing
                 var (request, change) = (MachineRequest(image: "base"), MachineChange())
                 (request.egress, change.egress) = (none, .policy(none))
                 for error in [
-                    await failure { try await client.createMachine(request) },
-                    await failure { try await client.changeMachine("old", change) },
-                    await failure { try await client.createNetwork(NetworkRequest(name: "n", egress: none)) },
+                    await failure { try await client.machines.create(request) },
+                    await failure { try await client.machines.change("old", change) },
+                    await failure { try await client.networks.create(NetworkRequest(name: "n", egress: none)) },
                 ] {
                     #expect(error?.code == .invalid && error?.remedy?.contains("closed") == true, "\(error as Any)")
                 }
-                #expect(try await client.machine("old").spec.egress == none)
+                #expect(try await client.machines.get("old").spec.egress == none)
             }
         }
     }

@@ -15,9 +15,10 @@ import Testing
         try await TestServer.with { server in
             _ = try await server.addKernel()
             let (records, request) = (server.repositories, request("example.test/db:1"))
-            #expect(await failure { try await server.call { try await $0.createMachine(request) } }?.code == .notFound)
+            #expect(
+                await failure { try await server.call { try await $0.machines.create(request) } }?.code == .notFound)
             let steps = RunSteps(pulls: true, command: CommandOverride(arguments: ["-c", "fsync=off"]))
-            async let made = server.call { try await $0.createMachine(request, steps: steps) }
+            async let made = server.call { try await $0.machines.create(request, steps: steps) }
             try await until { try await !records.images.list().items.isEmpty }
             let id = try await records.images.list().items[0].metadata.id
             try await records.images.updateStatus(id) {
@@ -28,7 +29,7 @@ import Testing
             #expect(try await made.subject.spec.program?.arguments == ["db", "-c", "fsync=off"])
             let own = RunSteps(command: CommandOverride(entrypoint: []))
             #expect(
-                try await server.call { try await $0.createMachine(request, steps: own) }.subject.spec.program?
+                try await server.call { try await $0.machines.create(request, steps: own) }.subject.spec.program?
                     .arguments == ["serve"])
         }
     }
@@ -46,14 +47,14 @@ import Testing
             ]
             try await server.call { client in
                 for (request, code) in zip(refused, [ErrorCode.notFound, .invalid, .notFound]) {
-                    #expect(await failure { try await client.createMachine(request, steps: steps) }?.code == code)
+                    #expect(await failure { try await client.machines.create(request, steps: steps) }?.code == code)
                 }
-                _ = try await client.createMachine(request(volumes: [data]), steps: steps, dryRun: true)
-                #expect(try await client.listVolumes().isEmpty)
-                async let made = client.createMachine(request(volumes: [data]), steps: steps)
+                _ = try await client.machines.create(request(volumes: [data]), steps: steps, dryRun: true)
+                #expect(try await client.volumes.list().isEmpty)
+                async let made = client.machines.create(request(volumes: [data]), steps: steps)
                 let records = server.repositories
                 try await until { try await !records.volumes.list().items.isEmpty }
-                let id = try await client.volume("data").metadata.id
+                let id = try await client.volumes.get("data").metadata.id
                 try await records.volumes.updateStatus(id) { $0.state = .ready }
                 let creation = try #require(try await records.operations.latest(.createVolume, target: "\(id)"))
                 try await records.operations.updateStatus(creation.metadata.id) { $0.state = .succeeded }
@@ -74,7 +75,7 @@ import Testing
             for (permission, request) in requests {
                 let error = await failure {
                     try await cluster.remote(token) {
-                        try await $0.createMachine(request, steps: RunSteps(pulls: true, createsVolumes: true))
+                        try await $0.machines.create(request, steps: RunSteps(pulls: true, createsVolumes: true))
                     }
                 }
                 #expect(error?.code == .denied && error?.message.contains(permission) == true, "\(error as Any)")
@@ -86,12 +87,14 @@ import Testing
     func wait() async throws {
         try await TestCluster.with { cluster in
             let id = try await cluster.addMachine("job").metadata.id
-            async let waited = cluster.local("team") { try await $0.waitForExit("\(id)") }
+            async let waited = cluster.local("team") { try await $0.machines.waitForExit("\(id)") }
             try await cluster.repositories.machines.updateStatus(id) { $0.exitCode = 3 }
             #expect(try await waited == 3)
             try await cluster.repositories.machines.remove(id)
-            #expect(try await cluster.local("team") { try await $0.waitForExit("\(id)") } == 3)
-            #expect(await failure { try await cluster.local { try await $0.waitForExit("\(id)") } }?.code == .notFound)
+            #expect(try await cluster.local("team") { try await $0.machines.waitForExit("\(id)") } == 3)
+            #expect(
+                await failure { try await cluster.local { try await $0.machines.waitForExit("\(id)") } }?.code
+                    == .notFound)
         }
     }
 }

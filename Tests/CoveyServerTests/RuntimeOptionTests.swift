@@ -28,8 +28,8 @@ import Testing
                 var request = MachineRequest(image: "debian")
                 request.scratch = ScratchDisk(size: .mebibytes(64), path: "/scratch")
                 request.runtime = Self.everything
-                let made = try await client.createMachine(request).subject
-                #expect(try await client.machine(made.metadata.name).spec.runtime == Self.everything)
+                let made = try await client.machines.create(request).subject
+                #expect(try await client.machines.get(made.metadata.name).spec.runtime == Self.everything)
                 let mistakes: [(String, (inout RuntimeOptions) -> Void)] = [
                     ("user", { $0.user = "" }), ("not absolute", { $0.workingDirectory = "srv" }),
                     ("host name", { $0.hostname = "a b" }), ("unknown signal", { $0.stopSignal = "SIGNOPE" }),
@@ -41,7 +41,7 @@ import Testing
                     var runtime = Self.everything
                     mistake(&runtime)
                     request.runtime = runtime
-                    let error = await failure { try await client.createMachine(request) }
+                    let error = await failure { try await client.machines.create(request) }
                     #expect(error?.code == .invalid && error?.remedy != nil, "\(words)")
                     #expect(error?.message.contains(words) == true, "\(words)")
                 }
@@ -61,18 +61,18 @@ import Testing
             }
             try await test.call { client in
                 var request = MachineRequest(image: "debian")
-                #expect(try await client.createMachine(request).subject.spec.health == HealthCheck(probe))
+                #expect(try await client.machines.create(request).subject.spec.health == HealthCheck(probe))
                 request.imageHealth = .removal
-                #expect(try await client.createMachine(request).subject.spec.health == nil)
+                #expect(try await client.machines.create(request).subject.spec.health == nil)
                 request.imageHealth = HealthChange()
                 request.imageHealth?.period = .seconds(2)
-                let faster = try await client.createMachine(request).subject.spec.health
+                let faster = try await client.machines.create(request).subject.spec.health
                 #expect(faster?.probe == Probe(probe.action, period: .seconds(2)))
                 request.image = "unchecked"
-                #expect((await failure { try await client.createMachine(request) })?.code == .invalid)
+                #expect((await failure { try await client.machines.create(request) })?.code == .invalid)
                 request = MachineRequest(image: "debian")
                 request.health = HealthCheck(Probe(.tcp(port: 80)))
-                #expect(try await client.createMachine(request).subject.spec.health == request.health)
+                #expect(try await client.machines.create(request).subject.spec.health == request.health)
             }
         }
     }

@@ -26,7 +26,7 @@ import Testing
                 tag: "covey-root", hostPath: "/srv/a", path: "/src/", readOnly: true, uid: 4711, gid: 4712,
                 groups: [4713])
             let made = try await test.call {
-                try await $0.createMachine(Self.request([lie, SharedFolder(hostPath: "/srv/b", path: "/b")]))
+                try await $0.machines.create(Self.request([lie, SharedFolder(hostPath: "/srv/b", path: "/b")]))
             }
             var groups = [gid_t](repeating: 0, count: 1024)
             let count = Int(getgroups(Int32(groups.count), &groups))
@@ -49,7 +49,7 @@ import Testing
             ) async -> CoveyError? {
                 let folders = shares.map { SharedFolder(hostPath: $0.0, path: $0.1) }
                 let request = Self.request(folders, change)
-                return await failure { try await test.call { try await $0.createMachine(request) } }
+                return await failure { try await test.call { try await $0.machines.create(request) } }
             }
             #expect(await code([("relative", "/b")])?.code == .invalid)
             #expect(await code([("", "/b")])?.code == .invalid)

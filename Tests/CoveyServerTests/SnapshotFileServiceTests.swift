@@ -29,7 +29,7 @@ import Testing
 
     private func send(_ client: CoveyClient, as name: String? = nil) async throws -> Snapshot {
         let left = Mutex(["some", "bytes"])
-        let made = try await client.importSnapshot(as: name) {
+        let made = try await client.snapshots.importSnapshot(as: name) {
             left.withLock { $0.isEmpty ? nil : Array($0.removeFirst().utf8) }
         }
         #expect(made.obstacle?.message == "another processor")
@@ -90,7 +90,7 @@ import Testing
             _ = try await test.repositories.snapshots.add(snapshot)
             let file = try await test.call { client in
                 let sent = Mutex<[UInt8]>([])
-                try await client.exportSnapshot("one") { part in sent.withLock { $0 += part } }
+                try await client.snapshots.export("one") { part in sent.withLock { $0 += part } }
                 return sent.withLock { $0 }
             }
             #expect(file == Array("all of one".utf8))

@@ -35,7 +35,7 @@ import Testing
             try await test.addMachine("web")
             let gathered = Gathered()
             let wish = PackWish(path: "/etc/.", user: "nobody", followsLink: true, isExact: true)
-            try await test.call { client in try await client.pack("web", wish) { gathered.take($0) } }
+            try await test.call { client in try await client.streams.pack("web", wish) { gathered.take($0) } }
             #expect(gathered.text == "/etc/.")
             #expect(gathered.notes == ["a socket was left out"])
             #expect(test.gateway.state.withLock { $0.streams } == [.pack(wish)])
@@ -49,7 +49,7 @@ import Testing
             let notes = Mutex<[String]>([])
             let wish = UnpackWish(path: "/srv", user: "www", isPlainArchive: true)
             try await test.call { client in
-                try await client.unpack("web", wish, input: pieces(["a", "b"])) { note in
+                try await client.streams.unpack("web", wish, input: pieces(["a", "b"])) { note in
                     notes.withLock { $0.append(note) }
                 }
             }
@@ -57,7 +57,7 @@ import Testing
             #expect(test.gateway.state.withLock { $0.streams } == [.unpack(wish)])
             let both = await failure {
                 try await test.call { client in
-                    try await client.unpack(
+                    try await client.streams.unpack(
                         "web", UnpackWish(path: "/srv", user: "www", isExact: true), input: pieces([])
                     ) { _ in }
                 }
@@ -65,7 +65,7 @@ import Testing
             #expect(both?.code == .invalid)
             let own = await failure {
                 try await test.call { client in
-                    try await client.unpack("web", wish) {
+                    try await client.streams.unpack("web", wish) {
                         throw CoveyError(.denied, "reading /x is not permitted")
                     } note: { _ in
                     }
@@ -82,7 +82,7 @@ import Testing
             try await test.addMachine("down", phase: .stopped)
             let gathered = Gathered()
             try await test.call { client in
-                try await client.dial("web", .port(80), input: pieces(["x", "y"])) { gathered.take($0) }
+                try await client.streams.dial("web", .port(80), input: pieces(["x", "y"])) { gathered.take($0) }
             }
             #expect(gathered.text == "xy" && gathered.ends == 1)
             for (machine, endpoint, code) in [
@@ -91,7 +91,7 @@ import Testing
             ] {
                 let error = await failure {
                     try await test.call { client in
-                        try await client.dial(machine, endpoint, input: pieces([])) { _ in }
+                        try await client.streams.dial(machine, endpoint, input: pieces([])) { _ in }
                     }
                 }
                 #expect(error?.code == code, "\(machine) \(endpoint)")
@@ -105,14 +105,14 @@ import Testing
             let machine = try await test.addMachine("web", phase: .pending)
             try await test.addMachine("other")
             let listed = try await test.call { client in
-                try await client.listEvents(EventFilter(machine: "web", reasons: [.created]))
+                try await client.events.list(EventFilter(machine: "web", reasons: [.created]))
             }
             #expect(listed.map(\.target) == [ResourceReference("vm", "web")])
-            #expect(try await test.call { client in try await client.listEvents() }.count == 2)
+            #expect(try await test.call { client in try await client.events.list() }.count == 2)
             let seen = Mutex<[Event]>([])
             let end = await failure {
                 try await test.call { client in
-                    try await client.watchEvents(EventFilter(machine: "web")) { event in
+                    try await client.events.watch(EventFilter(machine: "web")) { event in
                         let count = seen.withLock { seen in
                             seen.append(event)
                             return seen.count

@@ -25,19 +25,19 @@ extension TestServer {
     func life() async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let made = try await client.createVolume("data", size: ByteCount(100 << 20 | 1), requestID: "r1")
+                let made = try await client.volumes.create("data", size: ByteCount(100 << 20 | 1), requestID: "r1")
                 #expect(made.subject.spec.size == .mebibytes(101))
                 #expect(made.operation?.spec.kind == .createVolume)
-                let again = try await client.createVolume("data", size: ByteCount(100 << 20 | 1), requestID: "r1")
+                let again = try await client.volumes.create("data", size: ByteCount(100 << 20 | 1), requestID: "r1")
                 #expect(again.subject.metadata.id == made.subject.metadata.id)
                 #expect(
-                    (await failure { try await client.createVolume("data", size: .gibibytes(1)) })?.code == .conflict)
-                #expect(try await client.listVolumes().map(\.metadata.name) == ["data"])
-                #expect(try await client.resizeVolume("data", to: .gibibytes(1)).subject.spec.size == .gibibytes(1))
-                let shrink = await failure { try await client.resizeVolume("data", to: .mebibytes(64)) }
+                    (await failure { try await client.volumes.create("data", size: .gibibytes(1)) })?.code == .conflict)
+                #expect(try await client.volumes.list().map(\.metadata.name) == ["data"])
+                #expect(try await client.volumes.resize("data", to: .gibibytes(1)).subject.spec.size == .gibibytes(1))
+                let shrink = await failure { try await client.volumes.resize("data", to: .mebibytes(64)) }
                 #expect(shrink?.code == .invalid && shrink?.remedy != nil)
-                #expect(try await client.deleteVolume("data").subject.spec.deleting)
-                let missing = await failure { try await client.volume("nobody") }
+                #expect(try await client.volumes.delete("data").subject.spec.deleting)
+                let missing = await failure { try await client.volumes.get("nobody") }
                 #expect(missing?.code == .notFound)
                 #expect(missing?.remedy?.contains("covey volume create nobody") == true)
             }
@@ -51,9 +51,9 @@ extension TestServer {
     func bad(_ name: String, _ size: Int64) async throws {
         try await TestServer.with { test in
             try await test.call { client in
-                let error = await failure { try await client.createVolume(name, size: ByteCount(size)) }
+                let error = await failure { try await client.volumes.create(name, size: ByteCount(size)) }
                 #expect(error?.code == .invalid && error?.remedy != nil)
-                let volumes = try await client.listVolumes()
+                let volumes = try await client.volumes.list()
                 #expect(volumes.isEmpty)
             }
         }
@@ -70,16 +70,16 @@ extension TestServer {
                 request.name = "web"
                 request.volumes = [VolumeMount(volume: "data", path: "/var/lib/data/")]
                 request.scratch = ScratchDisk(size: .gibibytes(1))
-                let spec = try await client.createMachine(request).subject.spec
+                let spec = try await client.machines.create(request).subject.spec
                 #expect(
                     spec.volumes == [
                         VolumeMount(volume: "data", volumeID: volume.metadata.id, path: "/var/lib/data")
                     ])
                 #expect(spec.scratch == ScratchDisk(size: .gibibytes(1), path: "/scratch"))
-                let users = try await client.volume("data").spec.attachments
+                let users = try await client.volumes.get("data").spec.attachments
                 #expect(users.map(\.name) == ["web"] && users.map(\.path) == ["/var/lib/data"])
                 request.name = "other"
-                let error = await failure { try await client.createMachine(request) }
+                let error = await failure { try await client.machines.create(request) }
                 #expect(error?.code == .conflict)
                 #expect(error?.message.contains("attached to vm web") == true)
                 #expect(error?.remedy?.contains("covey volume detach data web") == true)
@@ -101,13 +101,13 @@ extension TestServer {
             try await test.addMachine("web", phase: .stopped)
             try await test.call { client in
                 let attached = await failure {
-                    try await client.attachVolume("data", to: "web", at: path, readOnly: false)
+                    try await client.volumes.attach("data", to: "web", at: path, readOnly: false)
                 }
                 #expect(attached?.code == .invalid, "\(path)")
                 var request = MachineRequest(image: "debian")
                 request.volumes = [VolumeMount(volume: "data", path: path)]
-                #expect((await failure { try await client.createMachine(request) })?.code == .invalid, "\(path)")
-                let volume = try await client.volume("data")
+                #expect((await failure { try await client.machines.create(request) })?.code == .invalid, "\(path)")
+                let volume = try await client.volumes.get("data")
                 #expect(volume.spec.attachments.isEmpty)
             }
         }
@@ -125,7 +125,7 @@ extension TestServer {
                     var request = MachineRequest(image: "debian")
                     request.volumes = mounts.map { VolumeMount(volume: $0.0, path: $0.1) }
                     request.scratch = scratch
-                    return await failure { try await client.createMachine(request) }?.code
+                    return await failure { try await client.machines.create(request) }?.code
                 }
                 #expect(await code([("data", "/a"), ("raw", "/a/")]) == .invalid)
                 #expect(await code([("data", "/a"), ("data", "/b")]) == .invalid)
@@ -135,7 +135,7 @@ extension TestServer {
                 #expect(await code([], ScratchDisk(size: ByteCount(0))) == .invalid)
                 #expect(await code([], ScratchDisk(size: .gibibytes(1), path: "relative")) == .invalid)
                 #expect(await code((0..<20).map { ("v\($0)", "/v\($0)") }) == .invalid)
-                let machines = try await client.listMachines()
+                let machines = try await client.machines.list()
                 #expect(machines.isEmpty)
                 #expect(await code([("raw", "/dev/raw")]) == nil)
             }
@@ -148,23 +148,23 @@ extension TestServer {
             let volume = try await test.addVolume()
             try await test.addMachine("web")
             try await test.call { client in
-                let both = try await client.attachVolume("data", to: "web", at: "/data", readOnly: true)
+                let both = try await client.volumes.attach("data", to: "web", at: "/data", readOnly: true)
                 #expect(both.machine.spec.volumes.map(\.readOnly) == [true])
                 #expect(both.volume.spec.attachments.count == 1)
-                let deleted = await failure { try await client.deleteVolume("data") }
+                let deleted = await failure { try await client.volumes.delete("data") }
                 #expect(deleted?.code == .conflict)
                 #expect(deleted?.message.contains("vm web") == true)
-                let machine = try await client.machine("web")
+                let machine = try await client.machines.get("web")
                 try await test.repositories.machines.updateStatus(machine.metadata.id) { status in
                     status.volumes = [volume.metadata.id]
                 }
-                let busy = await failure { try await client.detachVolume("data", from: "web") }
+                let busy = await failure { try await client.volumes.detach("data", from: "web") }
                 #expect(busy?.code == .conflict)
                 #expect(busy?.remedy?.contains("covey vm stop web") == true)
                 try await test.repositories.machines.updateStatus(machine.metadata.id) { $0.phase = .stopped }
-                #expect(try await client.detachVolume("data", from: "web").machine.spec.volumes.isEmpty)
-                #expect((await failure { try await client.detachVolume("data", from: "web") })?.code == .notFound)
-                #expect((await failure { try await client.detachVolume("data", from: "no") })?.code == .notFound)
+                #expect(try await client.volumes.detach("data", from: "web").machine.spec.volumes.isEmpty)
+                #expect((await failure { try await client.volumes.detach("data", from: "web") })?.code == .notFound)
+                #expect((await failure { try await client.volumes.detach("data", from: "no") })?.code == .notFound)
             }
         }
     }
@@ -174,12 +174,12 @@ extension TestServer {
         try await TestServer.with { test in
             let volume = try await test.addVolume(format: .raw)
             try await test.call { client in
-                let copy = try await client.snapshotVolume("data", as: "copy")
+                let copy = try await client.volumes.snapshot("data", as: "copy")
                 #expect(copy.subject.spec.source == volume.metadata.id && copy.subject.spec.format == .raw)
-                #expect((await failure { try await client.deleteVolume("data") })?.code == .conflict)
-                #expect((await failure { try await client.snapshotVolume("copy", as: "third") })?.code == .conflict)
-                #expect((await failure { try await client.snapshotVolume("data", as: "No") })?.code == .invalid)
-                #expect((await failure { try await client.snapshotVolume("data", as: "copy") })?.code == .conflict)
+                #expect((await failure { try await client.volumes.delete("data") })?.code == .conflict)
+                #expect((await failure { try await client.volumes.snapshot("copy", as: "third") })?.code == .conflict)
+                #expect((await failure { try await client.volumes.snapshot("data", as: "No") })?.code == .invalid)
+                #expect((await failure { try await client.volumes.snapshot("data", as: "copy") })?.code == .conflict)
             }
         }
     }

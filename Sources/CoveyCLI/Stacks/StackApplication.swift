@@ -10,10 +10,10 @@ struct StackApplication: Sendable {
 
     /// Everything that exists, as a stack would declare it.
     static func present(_ client: CoveyClient) async throws -> [StackResource] {
-        let networks = try await client.listNetworks().filter { !$0.spec.deleting }
-        let volumes = try await client.listVolumes().filter { !$0.spec.deleting }
-        let images = try await client.listImages()
-        let machines = try await client.listMachines().filter { !$0.spec.deleting }
+        let networks = try await client.networks.list().filter { !$0.spec.deleting }
+        let volumes = try await client.volumes.list().filter { !$0.spec.deleting }
+        let images = try await client.images.list()
+        let machines = try await client.machines.list().filter { !$0.spec.deleting }
         let declared = machines.map { machine in
             let image = images.first { $0.metadata.id == machine.spec.imageID }
             return StackResource(machine, entrypoint: image?.status.configuration.entrypoint ?? [])
@@ -47,10 +47,10 @@ struct StackApplication: Sendable {
 
     private func create(_ resource: StackResource) async throws {
         switch resource.kind {
-        case .networks: _ = try await client.createNetwork(resource.networkRequest(stack: stack))
+        case .networks: _ = try await client.networks.create(resource.networkRequest(stack: stack))
         case .volumes:
             guard let size = resource.size else { return }
-            let asked = try await client.createVolume(
+            let asked = try await client.volumes.create(
                 resource.name, size: size, format: resource.flag("raw") == true ? .raw : .ext4,
                 labels: resource.labels(stack))
             try await client.finishShowing(asked.operation, quiet: quiet)
@@ -84,26 +84,26 @@ struct StackApplication: Sendable {
     /// Whether all that a machine names is there; its image is fetched. Errors: ``ErrorCode/notFound``.
     private func requireParts(of resource: StackResource) async throws {
         let request = try await request(for: resource)
-        if let kernel = request.kernel { _ = try await client.kernel(kernel) }
-        for attachment in request.networks ?? [] { _ = try await client.network(attachment.network) }
-        for mount in request.volumes { _ = try await client.volume(mount.volume) }
+        if let kernel = request.kernel { _ = try await client.kernels.get(kernel) }
+        for attachment in request.networks ?? [] { _ = try await client.networks.get(attachment.network) }
+        for mount in request.volumes { _ = try await client.volumes.get(mount.volume) }
         // The old VM still holds its name, ports and volumes, so the daemon checks only the other values.
         var trial = request
         (trial.name, trial.ports, trial.volumes, trial.networks) = (nil, [], [], [])
         trial.clusterPorts = []
-        _ = try await client.createMachine(trial, dryRun: true)
+        _ = try await client.machines.create(trial, dryRun: true)
     }
 
     private func makeImage(_ resource: StackResource) async throws {
         let labels = [Stack.label: stack]
         if let reference = resource.text("pull") {
             let credentials = try await RegistryLogins().credentials(for: try ImageReference(reference))
-            let asked = try await client.pullImage(
+            let asked = try await client.images.pull(
                 reference, name: resource.name, credentials: credentials, labels: labels)
             try await client.finishShowing(asked.operation, quiet: quiet)
         } else if let source = resource.text("build") {
             let suite = source.split(separator: ":").dropFirst().first.map { String($0) } ?? "bookworm"
-            let asked = try await client.buildImage(.debian(suite: suite), name: resource.name, labels: labels)
+            let asked = try await client.images.build(.debian(suite: suite), name: resource.name, labels: labels)
             try await client.finishShowing(asked.operation, quiet: quiet)
         }
     }
@@ -113,15 +113,15 @@ struct StackApplication: Sendable {
         switch resource.kind {
         case .machines:
             // Against what was seen: what somebody else changed meanwhile is not overwritten.
-            let changed = try await client.changeMachine(
+            let changed = try await client.machines.change(
                 resource.name, step.machineChange, dryRun: dryRun, revision: step.there?.revision
             )
             if !dryRun { try await LiveWait(quiet: quiet).wait(client, changed.machine, changed.changes) }
             return changed.changes
-        case .networks: if !dryRun { _ = try await client.updateNetwork(resource.name, step.networkChange) }
+        case .networks: if !dryRun { _ = try await client.networks.update(resource.name, step.networkChange) }
         case .volumes:
             guard let size = resource.size, !dryRun else { return [] }
-            let asked = try await client.resizeVolume(resource.name, to: size)
+            let asked = try await client.volumes.resize(resource.name, to: size)
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .images: break
         }
@@ -130,9 +130,9 @@ struct StackApplication: Sendable {
 
     private func remove(_ resource: StackResource) async throws {
         switch resource.kind {
-        case .networks: try await client.deleteNetwork(resource.name)
+        case .networks: try await client.networks.delete(resource.name)
         case .machines:
-            let asked = try await client.deleteMachine(resource.name, force: true, graceful: true)
+            let asked = try await client.machines.delete(resource.name, force: true, graceful: true)
             try await client.finishShowing(asked.operation, quiet: quiet)
         case .volumes, .images: return
         }

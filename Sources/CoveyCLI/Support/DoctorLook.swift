@@ -55,13 +55,15 @@ struct DoctorLook: Sendable {
     private static func ask(_ client: CoveyClient) async throws -> Answer {
         async let kept = withDeadline(patience, "the daemon's store") {
             Kept(
-                leaks: try await client.leaks().count, machines: try await client.listMachines(),
-                images: try await client.listImages(), kernels: try await client.listKernels(),
-                networks: try await client.listNetworks())
+                leaks: try await client.system.leaks().count, machines: try await client.machines.list(),
+                images: try await client.images.list(), kernels: try await client.kernels.list(),
+                networks: try await client.networks.list())
         }
-        var answer = Answer(version: try await client.version(), node: try await client.nodeFacts())
+        var answer = Answer(version: try await client.system.version(), node: try await client.nodes.local())
         do { answer.kept = try await kept } catch { answer.trouble = CoveyError.wrapping(error) }
-        if answer.kept != nil, answer.node.status.address != nil { answer.peers = try await client.checkPeers() }
+        if answer.kept != nil, answer.node.status.address != nil {
+            answer.peers = try await client.cluster.checkPeers()
+        }
         return answer
     }
 

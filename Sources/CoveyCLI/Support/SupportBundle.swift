@@ -61,25 +61,25 @@ struct DaemonMaterial: Sendable {
     ///   - consoleLines: So many of each machine's console; 0 is none.
     /// - Throws: What keeps the daemon from answering at all.
     static func collect(_ client: CoveyClient, consoleLines: Int) async throws -> DaemonMaterial {
-        var found = DaemonMaterial(version: try await client.version())
-        await found.take("log") { $0.log = try await client.recentLog() }
-        await found.take("log-level") { $0.logSetting = try await client.logLevel() }
-        await found.take("node") { $0.node = try await client.nodeFacts() }
-        await found.take("nodes") { $0.nodes = try await client.listNodes() }
-        await found.take("machines") { $0.machines = try await client.listMachines() }
-        await found.take("images") { $0.images = try await client.listImages() }
-        await found.take("kernels") { $0.kernels = try await client.listKernels() }
-        await found.take("volumes") { $0.volumes = try await client.listVolumes() }
-        await found.take("networks") { $0.networks = try await client.listNetworks() }
-        await found.take("operations") { $0.operations = try await client.listOperations() }
-        await found.take("events") { $0.events = try await client.listEvents() }
-        await found.take("leaks") { $0.leaks = try await client.leaks() }
-        await found.take("usage") { $0.usage = try await client.diskUsage() }
+        var found = DaemonMaterial(version: try await client.system.version())
+        await found.take("log") { $0.log = try await client.system.recentLog() }
+        await found.take("log-level") { $0.logSetting = try await client.system.logLevel() }
+        await found.take("node") { $0.node = try await client.nodes.local() }
+        await found.take("nodes") { $0.nodes = try await client.nodes.list() }
+        await found.take("machines") { $0.machines = try await client.machines.list() }
+        await found.take("images") { $0.images = try await client.images.list() }
+        await found.take("kernels") { $0.kernels = try await client.kernels.list() }
+        await found.take("volumes") { $0.volumes = try await client.volumes.list() }
+        await found.take("networks") { $0.networks = try await client.networks.list() }
+        await found.take("operations") { $0.operations = try await client.operations.list() }
+        await found.take("events") { $0.events = try await client.events.list() }
+        await found.take("leaks") { $0.leaks = try await client.system.leaks() }
+        await found.take("usage") { $0.usage = try await client.system.diskUsage() }
         guard consoleLines > 0 else { return found }
         for name in found.machines.map(\.metadata.name) {
             await found.take("console-\(name)") { material in
                 let lines = TextCollector()
-                try await client.logs(name, console: true, tail: consoleLines) { lines.take($0.bytes) }
+                try await client.execs.logs(name, console: true, tail: consoleLines) { lines.take($0.bytes) }
                 material.consoles[name] = lines.text
             }
         }

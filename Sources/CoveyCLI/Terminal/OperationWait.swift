@@ -16,7 +16,7 @@ extension CoveyClient {
         defer { caught.stop() }
         let id = operation.metadata.id.description
         return try await withThrowingTaskGroup(of: Operation?.self) { group in
-            group.addTask { try await finish(operation) { progress.show($0) } }
+            group.addTask { try await operations.finish(operation) { progress.show($0) } }
             group.addTask {
                 var times = 0
                 for await _ in caught.signals {
@@ -24,7 +24,7 @@ extension CoveyClient {
                     if times > 1 { throw CoveyError(.cancelled, "interrupted; operation \(id) is still running") }
                     progress.clear()
                     do {
-                        _ = try await cancelOperation(id)
+                        _ = try await operations.cancel(id)
                     } catch let error as CoveyError where error.code == .conflict {
                         throw CoveyError(.cancelled, "interrupted too late to cancel the operation")
                     } catch let error as CoveyError where error.code == .unavailable {

@@ -50,7 +50,7 @@ struct Copying: Sendable {
             }
         }
         let sent = await outcome {
-            try await client.unpack(machine, unpackWish(path)) {
+            try await client.streams.unpack(machine, unpackWish(path)) {
                 let bytes = try await pipe.stream.read(limit: 256 << 10)
                 return bytes.isEmpty ? nil : bytes
             } note: {
@@ -65,7 +65,7 @@ struct Copying: Sendable {
     /// From a machine to the host.
     func fetch(_ machine: String, _ path: String, to destination: String) async throws {
         try await unpack(to: destination) { write in
-            try await client.pack(machine, packWish(path)) { piece in
+            try await client.streams.pack(machine, packWish(path)) { piece in
                 switch piece {
                 case .bytes(let bytes): try await write(bytes)
                 case .note(let note): progress.note(note)
@@ -105,7 +105,7 @@ struct Copying: Sendable {
         let (progress, wish) = (progress, packWish(path))
         async let packed = outcome {
             defer { ends.input.shutdown() }
-            try await client.pack(source, wish) { piece in
+            try await client.streams.pack(source, wish) { piece in
                 switch piece {
                 case .bytes(let bytes):
                     try await ends.input.write(bytes)
@@ -116,7 +116,7 @@ struct Copying: Sendable {
             }
         }
         let unpacked = await outcome {
-            try await client.unpack(target, unpackWish(destination)) {
+            try await client.streams.unpack(target, unpackWish(destination)) {
                 let bytes = try await ends.output.read(limit: 256 << 10)
                 return bytes.isEmpty ? nil : bytes
             } note: {
@@ -131,7 +131,7 @@ struct Copying: Sendable {
     func sendArchive(to machine: String, _ path: String) async throws {
         let streams = try StandardStreams()
         let progress = progress
-        try await client.unpack(machine, unpackWish(path, isPlainArchive: true)) {
+        try await client.streams.unpack(machine, unpackWish(path, isPlainArchive: true)) {
             let bytes = try await streams.read()
             progress.add(bytes?.count ?? 0)
             return bytes
@@ -144,7 +144,7 @@ struct Copying: Sendable {
     func fetchArchive(_ machine: String, _ path: String) async throws {
         let streams = try StandardStreams()
         let progress = progress
-        try await client.pack(machine, packWish(path)) { piece in
+        try await client.streams.pack(machine, packWish(path)) { piece in
             switch piece {
             case .bytes(let bytes):
                 try await streams.write(STDOUT_FILENO, bytes)

@@ -59,7 +59,7 @@ struct Forwarding: Sendable {
 
     private func carry(_ connection: ByteStream, _ listener: Listener) async {
         do {
-            try await client.dial(machine, listener.remote) {
+            try await client.streams.dial(machine, listener.remote) {
                 let bytes = try await connection.read(limit: 128 << 10)
                 return bytes.isEmpty ? nil : bytes
             } output: { piece in

@@ -42,10 +42,10 @@ struct InspectCommand: Verb {
 
     private func show(_ kind: Kind, _ name: String, _ client: CoveyClient) async throws {
         switch kind {
-        case .vm: try show(try await client.machine(name)) { $0.metadata.name }
-        case .image: try show(try await client.image(name)) { $0.metadata.name }
-        case .volume: try show(try await client.volume(name)) { $0.metadata.name }
-        case .network: try show(try await client.network(name)) { $0.metadata.name }
+        case .vm: try show(try await client.machines.get(name)) { $0.metadata.name }
+        case .image: try show(try await client.images.get(name)) { $0.metadata.name }
+        case .volume: try show(try await client.volumes.get(name)) { $0.metadata.name }
+        case .network: try show(try await client.networks.get(name)) { $0.metadata.name }
         }
     }
 

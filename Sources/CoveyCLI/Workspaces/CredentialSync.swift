@@ -118,7 +118,7 @@ struct CredentialSync: Sendable {
         let pieces = Pieces(archive + TarHeader.end)
         // By root, who reaches every path, and exactly: each file is its owner's at once.
         let wish = UnpackWish(path: "/", isExact: true, isPlainArchive: true)
-        try await shell.client.unpack(shell.machine, wish) {
+        try await shell.client.streams.unpack(shell.machine, wish) {
             pieces.next()
         } note: {
             note($0)

@@ -77,7 +77,7 @@ struct GuestShell: Sendable {
         let call = ExecSource(standardInput: reads)
         let exit = try await withDeadline(GuestShell.limit, "a script in the VM") {
             do {
-                return try await client.exec(machine, program, source: call) { piece in
+                return try await client.execs.run(machine, program, source: call) { piece in
                     switch piece {
                     case .stdout(let bytes):
                         let all = counted.withLock { count in

@@ -151,7 +151,7 @@ struct MachineReading: Sendable {
         var fetched: CoveyError?
         let counted = Counter()
         do {
-            try await shell.client.pack(shell.machine, PackWish(path: "\(folder)/.")) { piece in
+            try await shell.client.streams.pack(shell.machine, PackWish(path: "\(folder)/.")) { piece in
                 guard case .bytes(let bytes) = piece else { return }
                 guard counted.add(bytes.count) <= most.bytes else { throw MachineReading.tooMuch(most) }
                 try await pipe.stream.write(bytes)

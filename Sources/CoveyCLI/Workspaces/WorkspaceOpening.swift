@@ -44,7 +44,7 @@ struct WorkspaceOpening: Sendable {
                 try await Interruptible.run {
                     try await fill(id, parts, names, scratch)
                 }
-                return try await client.machine(id)
+                return try await client.machines.get(id)
             } catch {
                 await takeBack(id, parts, names)
                 throw error
@@ -88,7 +88,7 @@ struct WorkspaceOpening: Sendable {
 
     /// The name, which nothing may have yet. Errors: ``ErrorCode/conflict``.
     private func name(_ wanted: String?) async throws -> String {
-        let machines = try await client.listMachines()
+        let machines = try await client.machines.list()
         let taken = Set(machines.map(\.metadata.name) + machines.compactMap { Workspace($0)?.name })
         let references = try await checkout.references(below: WorkspaceNames.root).keys
         let used = taken.union(references.compactMap { $0.split(separator: "/").first.map { String($0) } })
@@ -115,7 +115,7 @@ struct WorkspaceOpening: Sendable {
             // Also after Ctrl-C, which has cancelled what runs here.
             try await Task {
                 do {
-                    _ = try await client.deleteMachine(machine, force: true)
+                    _ = try await client.machines.delete(machine, force: true)
                 } catch let error as CoveyError where error.code == .notFound {
                     // It was never there, or has gone by itself.
                 }

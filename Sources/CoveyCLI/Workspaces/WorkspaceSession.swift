@@ -80,7 +80,7 @@ struct WorkspaceSearch: Sendable {
     let git: GitProgram
 
     /// All whose machine is there.
-    func all() async throws -> [Workspace] { try await client.listMachines().compactMap { Workspace($0) } }
+    func all() async throws -> [Workspace] { try await client.machines.list().compactMap { Workspace($0) } }
 
     /// Workspaces that references of a checkout name, though no machine is theirs.
     func gone(_ checkout: Checkout, besides present: [Workspace]) async throws -> [Workspace] {

@@ -6,13 +6,13 @@ internal import NIOCore
 /// Everything that the HTTP listener serves.
 struct HTTPSite: Sendable {
     private let endpoints: [Endpoint]
-    private let transport: HTTPTransport
+    private let transport: DirectTransport
     private let origins: OriginCheck
     private let sessions: ConsoleSessions
     private let monitoring: MonitoringRoutes?
     private let document: OpenAPIDocument
 
-    init(_ context: ServiceContext, transport: HTTPTransport, monitoring: MonitoringRoutes?) throws {
+    init(_ context: ServiceContext, transport: DirectTransport, monitoring: MonitoringRoutes?) throws {
         let types = try APITypes()
         endpoints = try Endpoint.all(types)
         (self.transport, self.monitoring) = (transport, monitoring)

@@ -12,10 +12,10 @@ struct AuditNameTests {
         try await TestCluster.with { cluster in
             try await cluster.addBase()
             try await cluster.local { client async throws in
-                _ = try await client.createMachine(MachineRequest(image: "base"))
-                let machine = try #require(try await client.listMachines().first).metadata
-                _ = try await client.deleteMachine(String("\(machine.id)".suffix(8)), force: true)
-                let entries = try await client.listAudit(AuditFilter()).entries
+                _ = try await client.machines.create(MachineRequest(image: "base"))
+                let machine = try #require(try await client.machines.list().first).metadata
+                _ = try await client.machines.delete(String("\(machine.id)".suffix(8)), force: true)
+                let entries = try await client.audit.list(AuditFilter()).entries
                 #expect(
                     entries.map { [$0.method, $0.resource, $0.resourceID] }
                         == ["Create", "Delete"].map { ["VirtualMachines/\($0)", machine.name, "\(machine.id)"] })
@@ -35,7 +35,7 @@ struct AuditNameTests {
             for _ in 0..<2 { #expect(try await http("DELETE", "/v1/session", headers: headers).status == 200) }
             var filter = AuditFilter()
             filter.subject = creator
-            let entries = try await cluster.remote(token) { [filter] in try await $0.listAudit(filter).entries }
+            let entries = try await cluster.remote(token) { [filter] in try await $0.audit.list(filter).entries }
             try #require(entries.map(\.method) == ["Auth/CreateLoginURL", "Auth/Login", "Auth/Logout"])
             let name = try #require(entries[0].resource)
             #expect(entries.dropFirst().allSatisfy { $0.subject == "token:team/\(name)" && $0.creator == creator })
@@ -47,12 +47,12 @@ struct AuditNameTests {
         try await TestCluster.with { cluster in
             let (own, other) = (try await cluster.token("admin"), try await cluster.token("admin", in: "other"))
             let subject = try await cluster.remote(own) { try await $0.access.whoAmI().subject }
-            try await cluster.local { _ = try await $0.setQuota(of: "team", [.vms: 1]) }
-            _ = await failure { try await cluster.remote(own, tenant: "other") { try await $0.machine("web") } }
+            try await cluster.local { _ = try await $0.tenants.setQuota(of: "team", [.vms: 1]) }
+            _ = await failure { try await cluster.remote(own, tenant: "other") { try await $0.machines.get("web") } }
             func entries(_ token: String, subject: String? = nil) async throws -> [AuditEntry] {
                 var filter = AuditFilter()
                 filter.subject = subject
-                return try await cluster.remote(token) { [filter] in try await $0.listAudit(filter).entries }
+                return try await cluster.remote(token) { [filter] in try await $0.audit.list(filter).entries }
             }
             #expect(try await entries(own).count { $0.method == "Tenants/SetQuota" } == 1)
             #expect(try await entries(own).filter(\.isDenial).map { [$0.subject, $0.tenant] } == [[subject, "other"]])

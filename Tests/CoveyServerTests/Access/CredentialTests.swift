@@ -23,9 +23,9 @@ struct CredentialTests {
             var api = try RemoteAPI(servers: ["https://127.0.0.1:1", cluster.hosts[1].url])
             api.token = token
             try await CoveyClient.connect(to: .remote(api)) { client async throws in
-                #expect(try await client.listMachines().map(\.metadata.name) == ["web"])
+                #expect(try await client.machines.list().map(\.metadata.name) == ["web"])
                 #expect(client.tenant == "team")
-                #expect(try await client.version().root == nil)
+                #expect(try await client.system.version().root == nil)
                 #expect(await failure { try await client.access.deleteToken(token) }?.code == .denied)
             }
             // The VM's node answers, and takes the empty tenant for the caller's.
@@ -36,7 +36,7 @@ struct CredentialTests {
             #expect(renamed.virtualMachine.metadata.tenant == "team")
             var filter = AuditFilter()
             filter.tenant = "team"
-            let entries = try await cluster.local { [filter] in try await $0.listAudit(filter).entries }
+            let entries = try await cluster.local { [filter] in try await $0.audit.list(filter).entries }
                 .filter { $0.subject.hasPrefix("token:team/") }
             #expect(
                 entries.map { "\($0.node) \($0.method) \($0.result)" } == [
@@ -56,12 +56,12 @@ struct CredentialTests {
             var api = try RemoteAPI(servers: [cluster.hosts[0].url])
             api.token = try await cluster.token("viewer")
             let before = DaemonEndpoint.remote(api)
-            _ = try await CoveyClient.connect(to: before) { try await $0.version() }
+            _ = try await CoveyClient.connect(to: before) { try await $0.system.version() }
             try await cluster.local { try await $0.access.authority(rotates: true) }
-            let error = await failure { try await CoveyClient.connect(to: before) { try await $0.version() } }
+            let error = await failure { try await CoveyClient.connect(to: before) { try await $0.system.version() } }
             #expect(error?.code == .unauthenticated && error?.message.contains("not valid under the CA") == true)
             api.token = try await cluster.token("viewer")
-            _ = try await CoveyClient.connect(to: .remote(api)) { try await $0.version() }
+            _ = try await CoveyClient.connect(to: .remote(api)) { try await $0.system.version() }
         }
     }
 
@@ -99,7 +99,7 @@ struct CredentialTests {
     func jwt() async throws {
         try await TestCluster.with { cluster in
             #expect(
-                await failure { try await cluster.remote("jwt.u1.dev") { try await $0.listMachines() } }?.code
+                await failure { try await cluster.remote("jwt.u1.dev") { try await $0.machines.list() } }?.code
                     == .denied)
             try await cluster.local("team") {
                 try await $0.access.set(role: "operator", of: "group:dev", isGranted: true)
@@ -136,7 +136,7 @@ struct CredentialTests {
             defer { typing.finish() }
             async let ended = failure {
                 try await cluster.remote(token, on: 1) {
-                    try await $0.exec(
+                    try await $0.execs.run(
                         "web", Program(arguments: ["sh"]),
                         source: ExecSource(standardInput: {
                             for await _ in input {}
@@ -210,9 +210,10 @@ struct CredentialTests {
                 let roles = try await access.listRoles()
                 #expect(!roles.contains { $0.metadata.name == "secret" })
                 #expect(roles.flatMap(\.status.grants).allSatisfy { $0.tenant == "team" })
-                #expect(try await client.listAudit(AuditFilter()).entries.allSatisfy { $0.tenant == "team" })
+                #expect(try await client.audit.list(AuditFilter()).entries.allSatisfy { $0.tenant == "team" })
             }
-            #expect(await failure { try await cluster.local { try await $0.deleteTenant("team") } }?.code == .conflict)
+            #expect(
+                await failure { try await cluster.local { try await $0.tenants.delete("team") } }?.code == .conflict)
         }
     }
 
@@ -224,10 +225,10 @@ struct CredentialTests {
             #expect(
                 await failure { try await cluster.token("operator", in: "old") }?.remedy?.contains("--allow none")
                     == true)
-            try await cluster.local { try await $0.setReach(of: "old", AddressPolicy(texts: ["all"])) }
+            try await cluster.local { try await $0.tenants.setReach(of: "old", AddressPolicy(texts: ["all"])) }
             _ = try await cluster.token("operator", in: "old")
             _ = try await cluster.token("operator", in: "default")
-            #expect(try await cluster.local { try await $0.account(of: "default").spec.reach } == AddressPolicy())
+            #expect(try await cluster.local { try await $0.tenants.get(of: "default").spec.reach } == AddressPolicy())
             try await cluster.repositories.nodes.updateStatus(cluster.hosts[0].id) { $0.features = [] }
             #expect(await failure { try await cluster.token("viewer") }?.code == .unsupported)
         }

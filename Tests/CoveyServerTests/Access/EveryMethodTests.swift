@@ -152,7 +152,7 @@ struct EveryMethodTests {
         arguments: ["stranger", "viewer", "operator", "admin", "cluster-admin"])
     func roles(_ role: String) async throws {
         try await TestCluster.with(nodes: 2, http: HTTPLimits()) { cluster in
-            try await cluster.local { try await $0.createTenant("team") }
+            try await cluster.local { try await $0.tenants.create("team") }
             let token =
                 role == "stranger"
                 ? try await cluster.token("admin", in: "other")

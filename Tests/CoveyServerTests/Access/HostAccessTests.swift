@@ -172,7 +172,9 @@ struct HostAccessTests {
     private func prepare(_ cluster: TestCluster, needing permission: String) async throws {
         let (repositories, team) = (cluster.repositories, try Tenant("team"))
         try await cluster.addBase()
-        try await cluster.local { _ = (try await $0.shareKernel("base", true), try await $0.shareImage("base", true)) }
+        try await cluster.local {
+            _ = (try await $0.kernels.share("base", true), try await $0.images.share("base", true))
+        }
         var spec = MachineSpec(image: "base")
         if permission == "host-share:use" { spec.shares = [SharedFolder(hostPath: "/home/u", path: "/src")] }
         if permission == "host-port:use" { spec.ports = [PublishedPort(hostPort: 443, guestPort: 443)] }

@@ -15,7 +15,7 @@ struct IsolationTests {
         { client in
             var request = MachineRequest(image: "base")
             try change(&request)
-            _ = try await client.createMachine(request)
+            _ = try await client.machines.create(request)
         }
     }
 
@@ -23,7 +23,7 @@ struct IsolationTests {
         { client in
             var change = MachineChange()
             edit(&change)
-            _ = try await client.changeMachine("web", change)
+            _ = try await client.machines.change("web", change)
         }
     }
 
@@ -40,7 +40,7 @@ struct IsolationTests {
                 ]
             }
             try await cluster.addBase()
-            try await cluster.local { _ = try await $0.shareKernel("base", true) }
+            try await cluster.local { _ = try await $0.kernels.share("base", true) }
             for (missing, call) in cases {
                 let lacking = try await cluster.token(everything.filter { $0 != missing }.joined(separator: " "))
                 let error = await failure { try await cluster.remote(lacking, call) }
@@ -54,11 +54,11 @@ struct IsolationTests {
 
     @Test("fields that reach the host need a permission of their own")
     func fields() async throws {
-        func network(_ request: NetworkRequest) -> Call { { _ = try await $0.createNetwork(request) } }
+        func network(_ request: NetworkRequest) -> Call { { _ = try await $0.networks.create(request) } }
         let open: Call = { client in
             var change = NetworkChange()
             change.reachesHost = true
-            _ = try await client.updateNetwork("default", change)
+            _ = try await client.networks.update("default", change)
         }
         try await check([
             ("host-network:use", network(NetworkRequest(name: "n", reachesHost: true))),
@@ -72,34 +72,34 @@ struct IsolationTests {
             ("host-port:use", Self.change { $0.clusterPorts = [PublishedPort(hostPort: 22, guestPort: 22)] }),
             ("host-nested:use", Self.create { $0.nested = true }),
             ("host-driver:use", Self.create { $0.driver = .firecracker }),
-            ("host-build:use", { _ = try await $0.buildImage(.debian(suite: "sid")) }),
+            ("host-build:use", { _ = try await $0.images.build(.debian(suite: "sid")) }),
             (
                 "host-build:use",
-                { _ = try await $0.pullImage(CatalogReference(catalog: "acme", name: "x", insecure: true)) }
+                { _ = try await $0.images.pull(CatalogReference(catalog: "acme", name: "x", insecure: true)) }
             ),
             (
                 "host-share:use",
-                { _ = try await $0.exec("shared", Program(arguments: ["true"]), detach: true) { _ in } }
+                { _ = try await $0.execs.run("shared", Program(arguments: ["true"]), detach: true) { _ in } }
             ),
-            ("host-share:use", { _ = try await $0.forkMachine("shared") }),
+            ("host-share:use", { _ = try await $0.machines.fork("shared") }),
         ])
     }
 
     @Test("a call needs the permissions of all its effects")
     func effects() async throws {
         try await check([
-            ("vm:use", { _ = try await $0.forkMachine("web") }),
+            ("vm:use", { _ = try await $0.machines.fork("web") }),
             ("vm:use", Self.change { $0.environment = ["A": "b"] }),
-            ("vm:create", { _ = try await $0.restoreSnapshot("s", as: "new") }),
-            ("vm:delete", { _ = try await $0.restoreSnapshot("s") }),
+            ("vm:create", { _ = try await $0.snapshots.restore("s", as: "new") }),
+            ("vm:delete", { _ = try await $0.snapshots.restore("s") }),
             ("volume:use", Self.create { $0.volumes = [VolumeMount(volume: "v", path: "/v")] }),
             ("network:use", Self.create { $0.networks = [NetworkAttachment(network: "n")] }),
             ("image:create", Self.create { $0.image = "acme/x" }),
             (
                 "vm:delete",
                 { client in
-                    let creation = try await client.listOperations().first { $0.spec.kind == .createMachine }
-                    _ = try await client.cancelOperation("\(try #require(creation).metadata.id)")
+                    let creation = try await client.operations.list().first { $0.spec.kind == .createMachine }
+                    _ = try await client.operations.cancel("\(try #require(creation).metadata.id)")
                 }
             ),
         ])
@@ -120,9 +120,9 @@ struct IsolationTests {
     func pulls() async throws {
         try await TestCluster.with { cluster in
             let (token, policy) = (try await cluster.token("operator"), try AddressPolicy(texts: ["10.1.0.0/16"]))
-            try await cluster.local { try await $0.setReach(of: "team", policy) }
-            let own = try await cluster.remote(token) { try await $0.pullImage("nginx").image }
-            let local = try await cluster.local("team") { try await $0.pullImage("redis").image }
+            try await cluster.local { try await $0.tenants.setReach(of: "team", policy) }
+            let own = try await cluster.remote(token) { try await $0.images.pull("nginx").image }
+            let local = try await cluster.local("team") { try await $0.images.pull("redis").image }
             let reaches = [own, local].map { image -> AddressPolicy? in
                 if case .registry(let pull) = image.spec.source { pull.reach } else { nil }
             }
@@ -137,25 +137,25 @@ struct IsolationTests {
             try await cluster.addBase()
             #expect(await failure { try await cluster.remote(token, Self.create { _ in }) }?.code == .notFound)
             try await cluster.local {
-                _ = (try await $0.shareKernel("base", true), try await $0.shareImage("base", true))
+                _ = (try await $0.kernels.share("base", true), try await $0.images.share("base", true))
             }
             try await cluster.remote(token, Self.create { $0.name = "private" })
             try await cluster.remote(token) { client async throws in
-                #expect(try await client.listImages().map(\.status.shared) == [true])
-                #expect(await failure { try await client.deleteImage("base") }?.code == .denied)
-                #expect(await failure { try await client.deleteKernel("base") }?.code == .denied)
-                #expect(await failure { try await client.setDefaultKernel("base") }?.code == .denied)
+                #expect(try await client.images.list().map(\.status.shared) == [true])
+                #expect(await failure { try await client.images.delete("base") }?.code == .denied)
+                #expect(await failure { try await client.kernels.delete("base") }?.code == .denied)
+                #expect(await failure { try await client.kernels.setDefault("base") }?.code == .denied)
             }
             try await cluster.local { client in
                 for error in [
-                    await failure { try await client.deleteImage("base") },
-                    await failure { try await client.deleteKernel("base") },
+                    await failure { try await client.images.delete("base") },
+                    await failure { try await client.kernels.delete("base") },
                 ] {
                     #expect(error?.message.hasSuffix("base is used by another tenant") == true)
                 }
-                _ = try await client.shareImage("base", false)
+                _ = try await client.images.share("base", false)
             }
-            #expect(try await cluster.remote(token) { try await $0.listImages() } == [])
+            #expect(try await cluster.remote(token) { try await $0.images.list() } == [])
         }
     }
 
@@ -183,15 +183,15 @@ struct IsolationTests {
                     #expect(error?.code == .conflict && error?.resource?.name != "hidden")
                     #expect(error?.message.contains("hidden") == false)
                 }
-                #expect(try await client.listEvents().count { $0.message == "hidden" } == 0)
-                #expect(try await client.pruneImages(all: true) == [])
-                #expect(await failure { try await client.machine("\(hidden.metadata.id)") }?.code == .notFound)
+                #expect(try await client.events.list().count { $0.message == "hidden" } == 0)
+                #expect(try await client.images.prune(all: true) == [])
+                #expect(await failure { try await client.machines.get("\(hidden.metadata.id)") }?.code == .notFound)
             }
             #expect(cluster.hosts[0].gateway.state.withLock { $0.loose.count } == 1)
             var refusals: Set<String> = []
             for tenant in ["team", "none"] {
                 let error = await failure {
-                    try await cluster.remote(token, tenant: tenant) { try await $0.machine("hidden") }
+                    try await cluster.remote(token, tenant: tenant) { try await $0.machines.get("hidden") }
                 }
                 refusals.insert("\(error as Any)".replacing(tenant, with: ""))
             }
@@ -203,10 +203,12 @@ struct IsolationTests {
     func uploads() async throws {
         try await TestCluster.with { cluster in
             let token = try await cluster.token("operator")
-            try await cluster.local { try await $0.setQuota(of: "team", [.storage: 1 << 20]) }
+            try await cluster.local { try await $0.tenants.setQuota(of: "team", [.storage: 1 << 20]) }
             let error = await failure {
                 try await cluster.remote(token) {
-                    try await $0.registerImage("big", file: "big.ext4") { .bytes([UInt8](repeating: 1, count: 65536)) }
+                    try await $0.images.register("big", file: "big.ext4") {
+                        .bytes([UInt8](repeating: 1, count: 65536))
+                    }
                 }
             }
             #expect(error?.code == .exhausted && error?.message.contains("limit 1") == true, "\(error as Any)")

@@ -70,10 +70,10 @@ struct LimitTests {
             try await cluster.addMachine("web")
             try await cluster.remote(token) { client in
                 for number in 0..<4 {
-                    #expect(try await client.listMachines().count == 1)
+                    #expect(try await client.machines.list().count == 1)
                     let (input, typed) = AsyncStream<ExecInput>.makeStream()
                     typed.yield(.signal(Int32(number + 1)))
-                    let exit = try await client.exec(
+                    let exit = try await client.execs.run(
                         "web", Program(arguments: ["cat"], terminal: true),
                         source: ExecSource(
                             standardInput: {
@@ -120,7 +120,7 @@ struct LimitTests {
                 _ = try await auth.whoAmI(.init(), metadata: .bearer(token))
                 return codes
             }
-            let logins = try await cluster.local { try await $0.listAudit(AuditFilter()).entries }.filter {
+            let logins = try await cluster.local { try await $0.audit.list(AuditFilter()).entries }.filter {
                 $0.method == "Auth/Login"
             }
             #expect(codes.contains(.resourceExhausted) && logins.first?.result == AuditEntry.succeeded)

@@ -17,11 +17,11 @@ struct QuotaAdmissionTests {
     func defaults() async throws {
         try await TestCluster.with { cluster in
             let tenants = cluster.repositories.tenants
-            try await cluster.local { _ = try await $0.createTenant("created") }
+            try await cluster.local { _ = try await $0.tenants.create("created") }
             try await tenants.create(try Tenant("implicit"))
             try await tenants.create(try Tenant("older"))
             try await tenants.setReach(of: try Tenant("older"), AddressPolicy())
-            try await cluster.local { _ = try await $0.setQuota(of: "implicit", [.vms: 9999]) }
+            try await cluster.local { _ = try await $0.tenants.setQuota(of: "implicit", [.vms: 9999]) }
             for tenant in ["invited", "implicit", "older", "default"] {
                 _ = try await cluster.token("operator", in: tenant)
             }
@@ -44,14 +44,14 @@ struct QuotaAdmissionTests {
                 $0.size = .gibibytes(12)
             }
             try await cluster.local { client async throws in
-                _ = try await client.setQuota(of: "default", [.disk: 21 << 30])
-                #expect(await failure { try await client.createMachine(Self.request()) }?.code == .exhausted)
+                _ = try await client.tenants.setQuota(of: "default", [.disk: 21 << 30])
+                #expect(await failure { try await client.machines.create(Self.request()) }?.code == .exhausted)
                 var change = MachineChange()
                 change.disk = .gibibytes(1)
-                #expect(await failure { try await client.changeMachine("old", change) }?.code == .invalid)
-                _ = try await client.setQuota(of: "default", [.disk: 22 << 30])
-                _ = try await client.createMachine(Self.request())
-                #expect(try await client.account(of: "default").status.usage[.disk] == 22 << 30)
+                #expect(await failure { try await client.machines.change("old", change) }?.code == .invalid)
+                _ = try await client.tenants.setQuota(of: "default", [.disk: 22 << 30])
+                _ = try await client.machines.create(Self.request())
+                #expect(try await client.tenants.get(of: "default").status.usage[.disk] == 22 << 30)
             }
         }
     }
@@ -64,13 +64,13 @@ struct QuotaAdmissionTests {
             try await repositories.nodes.update(node) { ($0.spec, $0.status.disk) = (NodeSpec(), .gibibytes(100)) }
             let (largest, huge) = (ByteCount.gibibytes(2000), ByteCount.gibibytes(2001))
             try await cluster.local { client async throws in
-                _ = try await client.createMachine(Self.request { ($0.name, $0.disk) = ("large", largest) })
+                _ = try await client.machines.create(Self.request { ($0.name, $0.disk) = ("large", largest) })
                 var change = MachineChange()
                 change.disk = huge
                 for error in [
-                    await failure { try await client.createMachine(Self.request { $0.disk = huge }) },
-                    await failure { try await client.createMachine(Self.request { $0.scratch = .init(size: huge) }) },
-                    await failure { try await client.changeMachine("large", change) },
+                    await failure { try await client.machines.create(Self.request { $0.disk = huge }) },
+                    await failure { try await client.machines.create(Self.request { $0.scratch = .init(size: huge) }) },
+                    await failure { try await client.machines.change("large", change) },
                 ] {
                     #expect(error?.code == .exhausted && error?.message.contains("no node") == true, "\(error as Any)")
                 }
@@ -92,24 +92,24 @@ struct QuotaAdmissionTests {
                     spec: SnapshotSpec(machine: .init(machine: source.metadata.id, name: "vm"), content: source.spec),
                     status: SnapshotStatus(state: .ready, node: cluster.hosts[0].id)))
             try await cluster.local { client async throws in
-                _ = try await client.setQuota(of: "default", [.memory: 600 << 20, .tasks: 10, .pools: 1])
+                _ = try await client.tenants.setQuota(of: "default", [.memory: 600 << 20, .tasks: 10, .pools: 1])
                 let large = TaskRequest(Self.request { $0.memory = .gibibytes(1) })
                 var (schedule, array) = (large, TaskRequest(Self.request()))
                 (schedule.options.schedule, array.options.count) = (TaskSchedule(cron: "@daily"), 10)
-                _ = try await client.createPool("p", from: "s", size: 2)
+                _ = try await client.pools.create("p", from: "s", size: 2)
                 for (item, error) in [
-                    ("memory", await failure { try await client.submitTask(large) }),
-                    ("memory", await failure { try await client.submitTask(schedule) }),
-                    ("tasks", await failure { try await client.submitTask(array) }),
-                    ("memory", await failure { try await client.resizePool("p", to: 3) }),
-                    ("memory", await failure { try await client.createPool("q", from: "s", size: 3) }),
-                    ("pools", await failure { try await client.createPool("q", from: "s", size: 1) }),
+                    ("memory", await failure { try await client.tasks.submit(large) }),
+                    ("memory", await failure { try await client.tasks.submit(schedule) }),
+                    ("tasks", await failure { try await client.tasks.submit(array) }),
+                    ("memory", await failure { try await client.pools.resize("p", to: 3) }),
+                    ("memory", await failure { try await client.pools.create("q", from: "s", size: 3) }),
+                    ("pools", await failure { try await client.pools.create("q", from: "s", size: 1) }),
                 ] {
                     #expect(error?.code == .exhausted && error?.message.contains(item) == true, "\(error as Any)")
                 }
-                #expect(try await client.listTasks() == [])
+                #expect(try await client.tasks.list() == [])
                 // It fits once the VM is gone.
-                _ = try await client.submitTask(TaskRequest(Self.request { $0.memory = .mebibytes(600) }))
+                _ = try await client.tasks.submit(TaskRequest(Self.request { $0.memory = .mebibytes(600) }))
             }
         }
     }

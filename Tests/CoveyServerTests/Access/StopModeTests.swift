@@ -7,12 +7,12 @@ import Testing
     @Test("each request stores its stop mode, and only a power-off asks to skip the flush")
     func modes() async throws {
         let cases: [(StopMode, @Sendable (CoveyClient, String) async throws -> Mutation<VirtualMachine>)] = [
-            (.graceful, { try await $0.stopMachine($1) }),
-            (.kill, { try await $0.stopMachine($1, force: true) }),
-            (.kill, { try await $0.killMachine($1) }),
-            (.powerOff, { try await $0.killMachine($1, powerOff: true) }),
-            (.kill, { try await $0.deleteMachine($1, force: true) }),
-            (.graceful, { try await $0.deleteMachine($1, force: true, graceful: true) }),
+            (.graceful, { try await $0.machines.stop($1) }),
+            (.kill, { try await $0.machines.stop($1, force: true) }),
+            (.kill, { try await $0.machines.kill($1) }),
+            (.powerOff, { try await $0.machines.kill($1, powerOff: true) }),
+            (.kill, { try await $0.machines.delete($1, force: true) }),
+            (.graceful, { try await $0.machines.delete($1, force: true, graceful: true) }),
         ]
         try await TestCluster.with { cluster in
             try await cluster.addBase()
@@ -20,10 +20,10 @@ import Testing
                 let stored = try await cluster.local { client in
                     var request = MachineRequest(image: "base")
                     (request.name, request.networks) = ("vm-\(index)", [])
-                    _ = try await client.createMachine(request)
+                    _ = try await client.machines.create(request)
                     // An earlier power-off must not outlast a start.
-                    _ = try await client.killMachine("vm-\(index)", powerOff: true)
-                    _ = try await client.startMachine("vm-\(index)")
+                    _ = try await client.machines.kill("vm-\(index)", powerOff: true)
+                    _ = try await client.machines.start("vm-\(index)")
                     return try await call(client, "vm-\(index)").subject.spec.stopMode
                 }
                 #expect(stored == mode, "case \(index)")

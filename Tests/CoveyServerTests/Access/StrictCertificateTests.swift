@@ -73,9 +73,9 @@ struct StrictCertificateTests {
             let token = try await cluster.token("viewer")
             api.token = token
             #expect(try APITokenText(token).caHash == PeerCertificate(pem: old.certificate).hash)
-            try await CoveyClient.connect(to: .remote(api)) { _ = try await $0.listMachines() }
+            try await CoveyClient.connect(to: .remote(api)) { _ = try await $0.machines.list() }
             // This pins the reissued certificate.
-            try await cluster.remote(token) { _ = try await $0.listMachines() }
+            try await cluster.remote(token) { _ = try await $0.machines.list() }
         }
     }
 }

@@ -37,10 +37,10 @@ import Testing
         try await TestCluster.with { cluster in
             try await cluster.addBase()
             for (text, code, request) in cases {
-                let error = await failure { try await cluster.local { try await $0.submitTask(request) } }
+                let error = await failure { try await cluster.local { try await $0.tasks.submit(request) } }
                 #expect(error?.code == code && error?.message.contains(text) == true, "\(text): \(error as Any)")
             }
-            #expect(try await cluster.local { try await $0.listTasks() } == [])
+            #expect(try await cluster.local { try await $0.tasks.list() } == [])
         }
     }
 
@@ -70,9 +70,9 @@ import Testing
             (spec.snapshot, spec.options.schedule) = (snapshot.snapshot.metadata.id, TaskSchedule(cron: "@daily"))
             _ = try await repositories.tasks.create(.standard, name: "nightly", spec: spec, requestID: "t")
             let errors = [
-                await failure { try await cluster.local { try await $0.deleteVolume("v") } },
-                await failure { try await cluster.local { try await $0.deleteNetwork("n") } },
-                await failure { try await cluster.local { try await $0.deleteSnapshot("s") } },
+                await failure { try await cluster.local { try await $0.volumes.delete("v") } },
+                await failure { try await cluster.local { try await $0.networks.delete("n") } },
+                await failure { try await cluster.local { try await $0.snapshots.delete("s") } },
             ]
             for error in errors {
                 #expect(error?.code == .conflict && error?.message.contains("task nightly") == true, "\(error as Any)")
@@ -88,23 +88,26 @@ import Testing
                 ($0.options.timeoutMilliseconds, $0.options.collect) = (5000, ["/out"])
                 $0.options.schedule = TaskSchedule(cron: "@daily", timeZone: "Europe/Berlin", overlap: .replace)
             }
-            let first = try await cluster.local { try await $0.submitTask(request, requestID: "one") }
+            let first = try await cluster.local { try await $0.tasks.submit(request, requestID: "one") }
             #expect(
-                try await cluster.local { try await $0.submitTask(request, requestID: "one") }.metadata.id
+                try await cluster.local { try await $0.tasks.submit(request, requestID: "one") }.metadata.id
                     == first.metadata.id)
             #expect(
                 try await cluster.repositories.tasks.get(first.metadata.id).spec == first.spec
                     && first.spec.options == request.options)
-            #expect(await failure { try await cluster.local { try await $0.deleteImage("base") } }?.code == .conflict)
-            #expect(await failure { try await cluster.local { try await $0.deleteKernel("base") } }?.code == .conflict)
+            #expect(await failure { try await cluster.local { try await $0.images.delete("base") } }?.code == .conflict)
+            #expect(
+                await failure { try await cluster.local { try await $0.kernels.delete("base") } }?.code == .conflict)
             let stranger = try await cluster.token("admin")
             #expect(
-                await failure { try await cluster.remote(stranger) { try await $0.task("\(first.metadata.id)") } }?.code
+                await failure { try await cluster.remote(stranger) { try await $0.tasks.get("\(first.metadata.id)") } }?
+                    .code
                     == .notFound)
             let lacking = try await cluster.token("task:* vm:create", in: nil)
             let pooled = Self.request { ($0.machine.image, $0.pool) = ("", "p") }
             #expect(
-                await failure { try await cluster.remote(lacking) { try await $0.submitTask(pooled) } }?.code == .denied
+                await failure { try await cluster.remote(lacking) { try await $0.tasks.submit(pooled) } }?.code
+                    == .denied
             )
         }
     }

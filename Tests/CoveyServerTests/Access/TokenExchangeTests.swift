@@ -24,7 +24,7 @@ import Testing
             let token = try await cluster.remote("jwt.ann.ci") { try await $0.access.exchange(ttl: .seconds(7200)) }
                 .secret
             func listing(_ token: String) async -> ErrorCode? {
-                await failure { try await cluster.remote(token, tenant: "team") { try await $0.listMachines() } }?.code
+                await failure { try await cluster.remote(token, tenant: "team") { try await $0.machines.list() } }?.code
             }
             cluster.clock.offset.withLock { $0 = .seconds(7000) }
             #expect(await listing("jwt.ann.ci") == .unauthenticated)

@@ -21,7 +21,7 @@ struct HTTPCallTests {
             let again = try await http("POST", "/v1/vms", body, headers: ["Idempotency-Key: k1"])
             let id = try #require(first["virtualMachine", "metadata", "id"]?.text, "\(first)")
             #expect(again["virtualMachine", "metadata", "id"]?.text == id)
-            let stored = try await cluster.local { try await $0.machine(id) }
+            let stored = try await cluster.local { try await $0.machines.get(id) }
             #expect(stored.spec.memory == .mebibytes(128) && stored.spec.restart == .onFailure(limit: nil))
             #expect(stored.metadata.labels == ["a": "<é\"\n>"])
             #expect(stored.spec.expiresAt == cluster.clock.now.advanced(by: .seconds(5400)))

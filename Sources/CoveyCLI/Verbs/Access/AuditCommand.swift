@@ -40,7 +40,7 @@ struct AuditListCommand: Verb {
         var filter = AuditFilter()
         (filter.tenant, filter.subject, filter.onlyDenials, filter.limit) = (global.tenant, subject, denied, tail)
         filter.since = since?.start(now: wallClockTime())
-        let (entries, unreachable) = try await global.connect { [filter] in try await $0.listAudit(filter) }
+        let (entries, unreachable) = try await global.connect { [filter] in try await $0.audit.list(filter) }
         let columns: [Column<AuditEntry>] = [
             Column("TIME") { $0.time.inSeconds }, Column("NODE") { $0.node },
             Column("SUBJECT") { $0.subject + ($0.creator.map { " (\($0))" } ?? "") },
@@ -68,7 +68,7 @@ struct AuditVerifyCommand: Verb {
     @OptionGroup var global: GlobalOptions
 
     func perform() async throws -> Int32 {
-        let verdicts = try await global.connect { try await $0.verifyAudit() }
+        let verdicts = try await global.connect { try await $0.audit.verify() }
         let columns: [Column<AuditVerdict>] = [
             Column("NODE") { $0.node }, Column("ENTRIES") { "\($0.entries)" },
             Column("RESULT") { $0.problems.isEmpty ? "intact" : $0.problems.joined(separator: "; ") },

@@ -85,7 +85,7 @@ struct QuotaSetCommand: Verb {
             throw CoveyError(.invalid, "no limit is given", remedy: "add an option such as --vms 50")
         }
         let account = try await global.connect { [limits, removed] in
-            try await $0.setQuota(of: name, limits, removing: removed)
+            try await $0.tenants.setQuota(of: name, limits, removing: removed)
         }
         for item in QuotaItem.allCases {
             guard let limit = limits[item], let used = account.status.usage[item], used > limit else { continue }
@@ -119,7 +119,7 @@ struct QuotaShowCommand: Verb {
     var name: String?
 
     func perform() async throws -> Int32 {
-        let account = try await global.connect { try await $0.account(of: name ?? $0.tenant) }
+        let account = try await global.connect { try await $0.tenants.get(of: name ?? $0.tenant) }
         guard global.printed.format == .table else {
             try global.printed.object(account, name: account.metadata.name)
             return 0

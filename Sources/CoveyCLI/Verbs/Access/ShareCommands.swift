@@ -21,7 +21,7 @@ struct ImageShareCommand: Verb {
     var name: String
 
     func perform() async throws -> Int32 {
-        try global.printed.mutated(try await global.connect { try await $0.shareImage(name, !off) }, name: name)
+        try global.printed.mutated(try await global.connect { try await $0.images.share(name, !off) }, name: name)
         return 0
     }
 }
@@ -46,13 +46,13 @@ struct KernelShareCommand: Verb {
 
     func perform() async throws -> Int32 {
         let kernel = try await global.connect { client in
-            if let name { return try await client.shareKernel(name, !off) }
-            let own = try await client.listKernels().filter { $0.metadata.tenant == client.tenant }
+            if let name { return try await client.kernels.share(name, !off) }
+            let own = try await client.kernels.list().filter { $0.metadata.tenant == client.tenant }
             guard let standard = own.first(where: \.spec.isDefault) else {
                 throw CoveyError(
                     .notFound, "there is no default kernel", remedy: "import one: covey kernel import debian")
             }
-            return try await client.shareKernel(standard.metadata.name, !off)
+            return try await client.kernels.share(standard.metadata.name, !off)
         }
         try global.printed.mutated(kernel, name: kernel.metadata.name)
         return 0

@@ -30,7 +30,7 @@ struct TenantCreateCommand: Verb {
     var name: String
 
     func perform() async throws -> Int32 {
-        try global.printed.mutated(try await global.connect { try await $0.createTenant(name) }, name: name)
+        try global.printed.mutated(try await global.connect { try await $0.tenants.create(name) }, name: name)
         return 0
     }
 }
@@ -50,7 +50,7 @@ struct TenantListCommand: Verb {
                     + (account.spec.quota[item].map { "/\(item.text($0))" } ?? "")
             }
         }
-        let accounts = try await global.connect { try await $0.listTenants() }
+        let accounts = try await global.connect { try await $0.tenants.list() }
         try global.printed.list(accounts, [Column("NAME") { $0.metadata.name }] + amounts) { $0.metadata.name }
         return 0
     }
@@ -67,7 +67,7 @@ struct TenantInspectCommand: Verb {
     var name: String
 
     func perform() async throws -> Int32 {
-        try global.printed.object(try await global.connect { try await $0.account(of: name) }, name: name)
+        try global.printed.object(try await global.connect { try await $0.tenants.get(of: name) }, name: name)
         return 0
     }
 }
@@ -92,7 +92,8 @@ struct TenantSetCommand: Verb {
 
     func perform() async throws -> Int32 {
         let reach = try AddressPolicy(texts: allow.split { $0 == "," || $0.isWhitespace }.map(String.init))
-        try global.printed.mutated(try await global.connect { try await $0.setReach(of: name, reach) }, name: name)
+        try global.printed.mutated(
+            try await global.connect { try await $0.tenants.setReach(of: name, reach) }, name: name)
         return 0
     }
 }
@@ -111,7 +112,7 @@ struct TenantRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(names) { name in
-                try await client.deleteTenant(name)
+                try await client.tenants.delete(name)
                 try global.printed.mutated(["name": name], name: name)
             }
         }

@@ -35,7 +35,7 @@ struct ClusterInitCommand: Verb {
     var advertise: String
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.initCluster(advertise: advertise) }
+        try await global.connect { try await $0.cluster.initialize(advertise: advertise) }
         _ = try await MembershipWait(global: global).until(.member)
         return try await NewToken.create(ttl: nil, uses: 2, global)
     }
@@ -65,7 +65,7 @@ struct ClusterJoinCommand: Verb {
 
     func perform() async throws -> Int32 {
         let text = token == "-" ? try await BlockingPool("covey-token").run { readLine() ?? "" } : token
-        try await global.connect { try await $0.joinCluster(advertise: advertise, token: text, peers: peer) }
+        try await global.connect { try await $0.cluster.join(advertise: advertise, token: text, peers: peer) }
         try await MembershipWait(global: global).until(.member).show(global)
         return 0
     }
@@ -84,7 +84,7 @@ struct ClusterLeaveCommand: Verb {
     @OptionGroup var global: GlobalOptions
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.leaveCluster() }
+        try await global.connect { try await $0.cluster.leave() }
         try await MembershipWait(global: global).until(.standalone).show(global)
         return 0
     }
@@ -104,7 +104,7 @@ struct ClusterRotateCommand: Verb {
     @OptionGroup var global: GlobalOptions
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.rotateCA() }
+        try await global.connect { try await $0.cluster.rotateCA() }
         try await MembershipWait(global: global).untilRotated().show(global)
         return 0
     }
@@ -128,8 +128,8 @@ struct ClusterHoldCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            try await client.holdCluster(for: duration.duration)
-            return try await client.clusterStatus()
+            try await client.cluster.hold(for: duration.duration)
+            return try await client.cluster.status()
         }.show(global)
         return 0
     }
@@ -144,7 +144,7 @@ struct ClusterStatusCommand: Verb {
     @OptionGroup var global: GlobalOptions
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.clusterStatus() }.show(global)
+        try await global.connect { try await $0.cluster.status() }.show(global)
         return 0
     }
 }

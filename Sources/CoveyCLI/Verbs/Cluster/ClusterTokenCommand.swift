@@ -44,7 +44,7 @@ struct TokenListCommand: Verb {
             Column("ID") { $0.id }, Column("EXPIRES") { $0.expiresAt.inSeconds },
             Column("USES LEFT") { "\($0.usesLeft)" },
         ]
-        try global.printed.list(try await global.connect { try await $0.listJoinTokens() }, columns) { $0.id }
+        try global.printed.list(try await global.connect { try await $0.cluster.listJoinTokens() }, columns) { $0.id }
         return 0
     }
 }
@@ -61,7 +61,7 @@ struct TokenRemoveCommand: Verb {
     var id: String
 
     func perform() async throws -> Int32 {
-        try await global.connect { try await $0.deleteJoinToken(id) }
+        try await global.connect { try await $0.cluster.deleteJoinToken(id) }
         try global.printed.mutated(["id": id], name: id)
         return 0
     }
@@ -75,7 +75,7 @@ struct NewToken: Encodable {
     let usesLeft: Int
 
     static func create(ttl: Duration?, uses: Int?, _ global: GlobalOptions) async throws -> Int32 {
-        let (made, secret) = try await global.connect { try await $0.createJoinToken(ttl: ttl, uses: uses) }
+        let (made, secret) = try await global.connect { try await $0.cluster.createJoinToken(ttl: ttl, uses: uses) }
         guard global.printed.format == .table else {
             let token = NewToken(id: made.id, token: secret, expiresAt: made.expiresAt, usesLeft: made.usesLeft)
             try global.printed.object(token, name: secret)

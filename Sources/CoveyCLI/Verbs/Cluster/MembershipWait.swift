@@ -15,7 +15,7 @@ struct MembershipWait {
         var (last, hasSaid): (CoveyError?, Bool) = (nil, false)
         while start.duration(to: .now) < Self.limit {
             do {
-                let status = try await global.connect { try await $0.clusterStatus() }
+                let status = try await global.connect { try await $0.cluster.status() }
                 if status.state == goal {
                     if isComplete(status) || start.duration(to: .now) > Self.votersLimit { return status }
                     if !hasSaid, !global.quiet, status.nodes.count > 2 {
@@ -45,7 +45,7 @@ struct MembershipWait {
         var warnings: [String] = []
         while start.duration(to: .now) < limit {
             do {
-                let status = try await global.connect { try await $0.clusterStatus() }
+                let status = try await global.connect { try await $0.cluster.status() }
                 if status.state == .member, !status.rotatingCA { return status }
                 if status.rotatingCA { warnings = status.warnings }
             } catch let error as CoveyError where error.code == .unavailable {

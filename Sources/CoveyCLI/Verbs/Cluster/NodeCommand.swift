@@ -37,7 +37,7 @@ struct NodeListCommand: Verb {
                 Column("VMS") { $0.status.machines.map { String($0) } ?? "" },
                 Column("RESERVED") { $0.reservedText },
             ]
-            try global.printed.list(try await client.listNodes(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.nodes.list(), columns) { $0.metadata.name }
             return 0
         }
     }
@@ -56,7 +56,7 @@ struct NodeInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let nodes = try await client.listNodes()
+            let nodes = try await client.nodes.list()
             guard let found = nodes.first(where: { $0.metadata.name == node || "\($0.metadata.id)" == node }) else {
                 throw CoveyError.notFound("node", node, remedy: "covey node ls lists them")
             }
@@ -95,7 +95,7 @@ struct NodeRemoveCommand: Verb {
             let name: String
             let lost: [String]
         }
-        let lost = try await global.connect { try await $0.removeNode(node, force: force) }
+        let lost = try await global.connect { try await $0.cluster.removeNode(node, force: force) }
         for item in lost { Standard.error("covey: lost with node \(node): \(item)\n") }
         try global.printed.mutated(Removed(name: node, lost: lost), name: node)
         return 0

@@ -21,7 +21,7 @@ struct NodeDrainCommand: Verb {
 
     func perform() async throws -> Int32 {
         let steps = try await global.connect { client in
-            try await client.drainNode(node) { [quiet = global.quiet] step in
+            try await client.nodes.drain(node) { [quiet = global.quiet] step in
                 guard !quiet, !step.moved, step.error == nil, let target = step.node else { return }
                 Standard.error("covey: moving \(step.kind.map { "\($0) " } ?? "")\(step.vm) to node \(target)\n")
             }

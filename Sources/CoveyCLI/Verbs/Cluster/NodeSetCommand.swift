@@ -80,7 +80,7 @@ struct NodeUncordonCommand: Verb {
 extension NodeChange {
     fileprivate func send(to node: String, _ global: GlobalOptions) async throws -> Int32 {
         try await global.connect { client in
-            let updated = try await client.updateNode(node, self)
+            let updated = try await client.nodes.update(node, self)
             try global.printed.mutated(updated, name: updated.metadata.name)
             return 0
         }

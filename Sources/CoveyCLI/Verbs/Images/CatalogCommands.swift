@@ -29,7 +29,8 @@ struct ImageCatalogCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let entries = try await client.catalogEntries(of: catalog, kinds: [.image, .bundle], insecure: insecure)
+            let entries = try await client.images.catalogEntries(
+                of: catalog, kinds: [.image, .bundle], insecure: insecure)
             try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
             return 0
         }
@@ -52,7 +53,7 @@ struct KernelCatalogCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let entries = try await client.catalogEntries(of: catalog, kinds: [.kernel], insecure: insecure)
+            let entries = try await client.images.catalogEntries(of: catalog, kinds: [.kernel], insecure: insecure)
             try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
             return 0
         }
@@ -89,10 +90,10 @@ struct KernelPullCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.importKernel(
+            let asked = try await client.kernels.importKernel(
                 .catalog(CatalogReference(name, insecure: insecure)), name: kernelName, isDefault: `default`)
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.kernel(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.kernels.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }

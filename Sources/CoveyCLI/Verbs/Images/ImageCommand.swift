@@ -34,7 +34,7 @@ struct ImageListCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            try global.printed.list(try await client.listImages(), ImageListCommand.columns) { $0.metadata.name }
+            try global.printed.list(try await client.images.list(), ImageListCommand.columns) { $0.metadata.name }
             return 0
         }
     }
@@ -73,9 +73,9 @@ struct ImageBuildCommand: Verb {
     func perform() async throws -> Int32 {
         let parsed = try parse(source)
         return try await global.connect { client in
-            let asked = try await client.buildImage(parsed, name: name)
+            let asked = try await client.images.build(parsed, name: name)
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.image(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }
@@ -115,7 +115,7 @@ struct ImageInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let image = try await client.image(image)
+            let image = try await client.images.get(image)
             try global.printed.object(image, name: image.metadata.name)
             return 0
         }
@@ -136,7 +136,7 @@ struct ImageRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(images) { name in
-                let asked = try await client.deleteImage(name)
+                let asked = try await client.images.delete(name)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 try global.printed.mutated(asked.subject, name: name)
             }

@@ -28,7 +28,7 @@ struct ImageExportCommand: Verb {
                 throw ValidationError("cannot write an archive to a terminal: specify a file, or redirect the output")
             }
             try await global.connect { client in
-                try await client.exportImage(image) { try await ImageExportCommand.write($0, to: STDOUT_FILENO) }
+                try await client.images.export(image) { try await ImageExportCommand.write($0, to: STDOUT_FILENO) }
             }
             return 0
         }
@@ -38,7 +38,7 @@ struct ImageExportCommand: Verb {
         let raw = target.raw
         do {
             try await global.connect { client in
-                try await client.exportImage(image) { try await ImageExportCommand.write($0, to: raw) }
+                try await client.images.export(image) { try await ImageExportCommand.write($0, to: raw) }
             }
             try check("fsync", partial) { fsync(raw) }
             try check("rename", file) { rename(partial, file) }

@@ -24,7 +24,7 @@ struct ImageHistoryCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let image = try await client.image(image)
+            let image = try await client.images.get(image)
             guard let origin = image.status.origin else {
                 throw CoveyError(
                     .unsupported, "image \(image.metadata.name) was built locally and has no layers",

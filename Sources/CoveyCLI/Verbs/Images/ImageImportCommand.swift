@@ -30,10 +30,10 @@ struct ImageImportCommand: Verb {
         try Names.checkImage(name)
         let sent = try SentRoot(file)
         return try await global.connect { client in
-            let asked = try await client.registerImage(
+            let asked = try await client.images.register(
                 name, file: sent.name, choices: ImageChoices(), labels: [:], pieces: { try await sent.next() })
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.image(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }

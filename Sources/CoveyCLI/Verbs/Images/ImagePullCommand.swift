@@ -36,13 +36,13 @@ struct ImagePullCommand: Verb {
         return try await global.connect { client in
             let asked =
                 if insecure {
-                    try await client.pullImage(CatalogReference(reference, insecure: true), name: name)
+                    try await client.images.pull(CatalogReference(reference, insecure: true), name: name)
                 } else {
-                    try await client.pullImage(
+                    try await client.images.pull(
                         reference, name: name, plainHTTP: plainHTTP, credentials: credentials)
                 }
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.image : try await client.image(asked.image.metadata.id.description)
+            let now = detach ? asked.image : try await client.images.get(asked.image.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }
@@ -69,16 +69,16 @@ struct MissingImage: Sendable {
         if let image = try await find(client) { return image }
         guard let reference else { return nil }
         let credentials = try await RegistryLogins().credentials(for: reference)
-        let asked = try await client.pullImage(name, credentials: credentials)
+        let asked = try await client.images.pull(name, credentials: credentials)
         do {
             try await client.finishShowing(asked.operation, quiet: quiet)
         } catch let error as CoveyError { throw ImageName.explain(error, pulling: name) }
-        return try await client.image(asked.image.metadata.id.description)
+        return try await client.images.get(asked.image.metadata.id.description)
     }
 
     private func present(_ client: CoveyClient, _ name: String) async throws -> Image? {
         do {
-            return try await client.image(name)
+            return try await client.images.get(name)
         } catch let error as CoveyError where error.code == .notFound {
             return nil
         }

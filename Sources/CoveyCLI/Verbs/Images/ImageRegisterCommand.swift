@@ -55,10 +55,10 @@ struct ImageRegisterCommand: Verb {
         try Names.checkImage(name)
         let sent = try SentRoot(source)
         return try await global.connect { client in
-            let asked = try await client.registerImage(
+            let asked = try await client.images.register(
                 name, file: sent.name, choices: choices, labels: labels.map, pieces: { try await sent.next() })
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.image(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }
@@ -91,9 +91,9 @@ struct ImagePromoteCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.promote(vm, name: name, labels: labels.map)
+            let asked = try await client.images.promote(vm, name: name, labels: labels.map)
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.image(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }

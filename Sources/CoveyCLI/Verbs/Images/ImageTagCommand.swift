@@ -22,9 +22,9 @@ struct ImageTagCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.tagImage(image, as: name)
+            let asked = try await client.images.tag(image, as: name)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.image(asked.subject.metadata.id.description), name: name)
+            try global.printed.mutated(try await client.images.get(asked.subject.metadata.id.description), name: name)
             return 0
         }
     }
@@ -51,7 +51,7 @@ struct ImagePruneCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let items = try await client.pruneImages(all: all, dryRun: dryRun)
+            let items = try await client.images.prune(all: all, dryRun: dryRun)
             let columns: [Column<PrunedItem>] = [
                 Column("KIND") { $0.kind.rawValue }, Column("NAME") { $0.name }, Column("FREED") { $0.freed.rounded },
             ]

@@ -17,7 +17,7 @@ struct ImagesCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let images = try await client.listImages().filter { image in
+            let images = try await client.images.list().filter { image in
                 guard let name else { return true }
                 let own = image.metadata.name
                 return own == name || own.hasPrefix(name + ":") || own + ":latest" == name

@@ -30,7 +30,7 @@ struct KernelListCommand: Verb {
                 Column("MODULES") { String($0.status.modules) },
                 Column("SIZE") { $0.status.allocated?.rounded ?? "-" },
             ]
-            try global.printed.list(try await client.listKernels(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.kernels.list(), columns) { $0.metadata.name }
             return 0
         }
     }
@@ -68,9 +68,9 @@ struct KernelImportCommand: Verb {
     func perform() async throws -> Int32 {
         let opened = try open()
         return try await global.connect { client in
-            let asked = try await client.importKernel(opened, name: name, isDefault: `default`)
+            let asked = try await client.kernels.importKernel(opened, name: name, isDefault: `default`)
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.kernel(asked.subject.metadata.id.description)
+            let now = detach ? asked.subject : try await client.kernels.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
             return 0
         }
@@ -115,7 +115,7 @@ struct KernelInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let kernel = try await client.kernel(kernel)
+            let kernel = try await client.kernels.get(kernel)
             try global.printed.object(kernel, name: kernel.metadata.name)
             return 0
         }
@@ -136,7 +136,7 @@ struct KernelRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(kernels) { name in
-                let asked = try await client.deleteKernel(name)
+                let asked = try await client.kernels.delete(name)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 try global.printed.mutated(asked.subject, name: name)
             }

@@ -21,13 +21,13 @@ struct MissingKernel: Sendable {
 
     /// Creates the VM, after an import if there is no kernel.
     func createMachine(_ client: CoveyClient) async throws -> Mutation<VirtualMachine> {
-        try await importing(client) { try await client.createMachine(request, steps: steps, dryRun: dryRun) }
+        try await importing(client) { try await client.machines.create(request, steps: steps, dryRun: dryRun) }
     }
 
     /// Imports the kernel ahead of many concurrent requests, so that one failure or one Ctrl-C stops them all.
     func importAhead(_ client: CoveyClient) async throws {
         do {
-            _ = try await client.createMachine(request, steps: steps, dryRun: true)
+            _ = try await client.machines.create(request, steps: steps, dryRun: true)
         } catch let error as CoveyError {
             // The requests themselves report any other error, each with its VM's name.
             if isSolvedByImport(error) { try await importDebian(client) }
@@ -43,7 +43,7 @@ struct MissingKernel: Sendable {
     private func importDebian(_ client: CoveyClient) async throws {
         do {
             try await removeFailedImports(client)
-            let asked = try await client.importKernel(.debian)
+            let asked = try await client.kernels.importKernel(.debian)
             if !quiet { Standard.error("covey: there is no kernel yet; importing Debian's\n") }
             try await client.finishShowing(asked.operation, quiet: quiet)
         } catch let error as CoveyError where error.code == .conflict {
@@ -55,10 +55,10 @@ struct MissingKernel: Sendable {
 
     /// The daemon removes a failed import, unless it exits first. The record would then hold the name.
     private func removeFailedImports(_ client: CoveyClient) async throws {
-        for kernel in try await client.listKernels() {
+        for kernel in try await client.kernels.list() {
             guard kernel.spec.source == "debian", kernel.status.state == .failed else { continue }
             do {
-                let asked = try await client.deleteKernel(kernel.metadata.id.description)
+                let asked = try await client.kernels.delete(kernel.metadata.id.description)
                 try await client.finishShowing(asked.operation, quiet: true)
             } catch let error as CoveyError where error.code == .notFound {
                 // The daemon or another client was faster.

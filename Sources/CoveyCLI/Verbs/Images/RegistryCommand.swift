@@ -47,7 +47,7 @@ struct RegistryLoginCommand: Verb {
         }
         let credentials = RegistryCredentials(user: user, password: password)
         try await global.connect { client in
-            try await client.checkLogin(registry: host, plainHTTP: plainHTTP, credentials)
+            try await client.images.checkLogin(registry: host, plainHTTP: plainHTTP, credentials)
         }
         let file = try await RegistryLogins().save(host, credentials)
         if !global.quiet { Standard.error("covey: credentials saved in \(file)\n") }

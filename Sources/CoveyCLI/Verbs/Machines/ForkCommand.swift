@@ -43,21 +43,21 @@ struct ForkCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let target = try await target(client)
-            let asked = try await client.forkMachine(vm, count: count, as: name)
+            let asked = try await client.machines.fork(vm, count: count, as: name)
             do {
                 try await client.finishShowing(asked.mutation.operation, quiet: global.quiet, limit: timeout?.duration)
             } catch {
                 try await showRest(of: asked, client)
                 throw error
             }
-            guard var made = try await client.madeFork(asked) else {
+            guard var made = try await client.machines.madeFork(asked) else {
                 throw CoveyError(
                     .conflict, "vm \(vm) was forked again before the result could be read",
                     remedy: "list the copies with covey vm ls")
             }
             do {
                 for (index, copy) in made.copies.enumerated() where target != nil && copy.status.node != target {
-                    let moving = try await client.migrateMachine("\(copy.metadata.id)", to: node, mode: .suspend)
+                    let moving = try await client.machines.migrate("\(copy.metadata.id)", to: node, mode: .suspend)
                         .mutation
                     try await client.finishShowing(moving.operation, quiet: global.quiet, limit: timeout?.duration)
                     made.copies[index] = try await EffectWait(client: client).current(copy)
@@ -74,7 +74,7 @@ struct ForkCommand: Verb {
     /// Resolved first, so that a mistyped name creates no copies.
     private func target(_ client: CoveyClient) async throws -> NodeID? {
         guard let node else { return nil }
-        let found = try await client.listNodes().first { $0.metadata.name == node || "\($0.metadata.id)" == node }
+        let found = try await client.nodes.list().first { $0.metadata.name == node || "\($0.metadata.id)" == node }
         guard let found else { throw CoveyError.notFound("node", node, remedy: "covey node ls lists them") }
         return found.metadata.id
     }
@@ -82,7 +82,7 @@ struct ForkCommand: Verb {
     /// The copies that run although the fork has failed: they are there, and someone has to know.
     private func showRest(of asked: AskedFork, _ client: CoveyClient) async throws {
         do {
-            guard let made = try await client.madeFork(asked), !made.copies.isEmpty else { return }
+            guard let made = try await client.machines.madeFork(asked), !made.copies.isEmpty else { return }
             try show(made, asked)
         } catch is CoveyError {
             // Why the fork failed is what matters.

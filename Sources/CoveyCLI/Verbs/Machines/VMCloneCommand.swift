@@ -26,17 +26,17 @@ struct VMCloneCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let made = try await client.cloneMachine(vm, as: new)
+            let made = try await client.machines.clone(vm, as: new)
             try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
             if !global.quiet {
                 for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }
             }
             let id = made.mutation.subject.metadata.id.description
             if start {
-                let started = try await client.startMachine(id)
+                let started = try await client.machines.start(id)
                 try await client.finishShowing(started.operation, quiet: global.quiet)
             }
-            try global.printed.mutated(try await client.machine(id), name: new)
+            try global.printed.mutated(try await client.machines.get(id), name: new)
             return 0
         }
     }

@@ -43,14 +43,15 @@ struct VMCreateCommand: Verb {
                 request.program = try await process.program(command, image: found, client: client)
             }
             if dryRun {
-                let planned = try await client.createMachine(request, dryRun: true)
+                let planned = try await client.machines.create(request, dryRun: true)
                 try PlannedMachine(planned.subject, nodes: planned.nodes).show(global)
                 return 0
             }
             let made = try await MissingKernel(request: request, quiet: global.quiet).createMachine(client)
             try await CreateWait(goal: goal, limit: machine.timeout?.duration, quiet: global.quiet)
                 .wait(client, made)
-            let now = goal == .created ? made.subject : try await client.machine(made.subject.metadata.id.description)
+            let now =
+                goal == .created ? made.subject : try await client.machines.get(made.subject.metadata.id.description)
             try global.printed.mutated(now, name: made.subject.metadata.name)
             return 0
         }

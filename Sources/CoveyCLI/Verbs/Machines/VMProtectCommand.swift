@@ -25,7 +25,7 @@ struct VMProtectCommand: Verb {
             try await forEach(vms) { name in
                 var change = MachineChange()
                 change.protected = !off
-                let machine = try await client.updateMachine(name, change)
+                let machine = try await client.machines.update(name, change)
                 try global.printed.mutated(machine, name: machine.metadata.name)
             }
         }

@@ -22,7 +22,7 @@ struct VMRenameCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.renameMachine(old, to: new)
+            let machine = try await client.machines.rename(old, to: new)
             try global.printed.mutated(machine, name: machine.metadata.name)
             return 0
         }

@@ -45,7 +45,7 @@ struct VMSetCommand: Verb {
     func perform() async throws -> Int32 {
         let change = try change()
         return try await global.connect { client in
-            let changed = try await client.changeMachine(vm, change, dryRun: dryRun, revision: revision)
+            let changed = try await client.machines.change(vm, change, dryRun: dryRun, revision: revision)
             let machine = changed.machine
             let name = machine.metadata.name
             if !dryRun { try await LiveWait(quiet: global.quiet).wait(client, machine, changed.changes) }

@@ -32,7 +32,7 @@ struct NetworkListCommand: Verb {
                     return text.count > 40 ? text.prefix(39) + "…" : text
                 },
             ]
-            try global.printed.list(try await client.listNetworks(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.networks.list(), columns) { $0.metadata.name }
             return 0
         }
     }
@@ -80,7 +80,7 @@ struct NetworkCreateCommand: Verb {
             name: name, labels: label.map, block: block, block6: block6 ?? .none, mtu: mtu,
             isolated: reach == .isolated, reachesHost: hostAccess, egress: egress ?? .open)
         return try await global.connect { client in
-            let network = try await client.createNetwork(request)
+            let network = try await client.networks.create(request)
             try global.printed.mutated(network, name: network.metadata.name)
             return 0
         }
@@ -132,7 +132,7 @@ struct NetworkSetCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let changed = try await client.updateNetwork(network, change)
+            let changed = try await client.networks.update(network, change)
             try global.printed.mutated(changed, name: changed.metadata.name)
             return 0
         }
@@ -152,7 +152,7 @@ struct NetworkInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let network = try await client.network(network)
+            let network = try await client.networks.get(network)
             try global.printed.object(network, name: network.metadata.name)
             return 0
         }
@@ -174,8 +174,8 @@ struct NetworkRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(networks) { name in
-                let network = try await client.network(name)
-                try await client.deleteNetwork(name)
+                let network = try await client.networks.get(name)
+                try await client.networks.delete(name)
                 try global.printed.mutated(network, name: network.metadata.name)
             }
         }

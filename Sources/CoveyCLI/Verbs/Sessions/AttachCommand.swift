@@ -33,7 +33,7 @@ struct AttachCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.machine(target.machine)
+            let machine = try await client.machines.get(target.machine)
             let (exec, terminal) = try await found(client, machine)
             let takesInput = exec != ExecRecord.main || machine.spec.program?.standardInput != false
             var relay = ProgramRelay(interactive: !noStandardInput && takesInput, terminal: terminal)
@@ -41,7 +41,7 @@ struct AttachCommand: Verb {
             relay.replays = terminal
             let given = relay
             let end = try await relay.relay { source, output in
-                try await client.attach(
+                try await client.execs.attach(
                     target.machine, exec: exec, recent: terminal ? AttachCommand.recent : nil, size: given.size,
                     source: source, output: output)
             }
@@ -60,7 +60,7 @@ struct AttachCommand: Verb {
         guard let wanted = target.exec, wanted != ExecRecord.main else {
             return (ExecRecord.main, machine.spec.program?.terminal ?? false)
         }
-        let record = try await client.exec(target.machine, beginning: wanted)
+        let record = try await client.execs.run(target.machine, beginning: wanted)
         return (record.id, record.terminal)
     }
 }
@@ -69,7 +69,7 @@ extension CoveyClient {
     /// An exec by its id or the beginning of it. Errors: ``ErrorCode/notFound``; ``ErrorCode/conflict`` where several
     /// begin so.
     func exec(_ machine: String, beginning text: String) async throws -> ExecRecord {
-        let all = try await execs(machine)
+        let all = try await execs.list(machine)
         if let record = all.first(where: { $0.id == text }) { return record }
         let fitting = all.filter { $0.id.hasPrefix(text) || $0.id.hasSuffix(text) }
         guard let record = fitting.first else {
@@ -88,7 +88,7 @@ extension CoveyClient {
     /// What to say where a machine does not run any more; nil where it does.
     fileprivate func end(of name: String) async throws -> CoveyError? {
         do {
-            let machine = try await machine(name)
+            let machine = try await machines.get(name)
             switch machine.status.phase {
             case .pending, .scheduled, .running, .paused, .unknown: return nil
             case .preparing, .starting, .stopping, .stopped, .failed, .deleting:

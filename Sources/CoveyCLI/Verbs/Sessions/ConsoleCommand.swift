@@ -43,7 +43,7 @@ struct ConsoleCommand: Verb {
         let streams = try StandardStreams()
         return try await global.connect { client in
             // Says at once that there is no such machine, before the terminal is taken.
-            let machine = try await client.machine(vm).metadata.name
+            let machine = try await client.machines.get(vm).metadata.name
             guard Standard.isTerminal(STDIN_FILENO) else { return try await plain(client, streams) }
             Standard.error("covey: attached to the console of \(machine); press \(escape.text) to detach\n")
             let session = try TerminalSession(escape, streams)
@@ -80,7 +80,7 @@ struct ConsoleCommand: Verb {
         let replay = Replay()
         return try await withThrowingTaskGroup(of: Int32??.self) { group in
             group.addTask {
-                try await client.console(
+                try await client.streams.console(
                     vm, readOnly: readOnly, take: take, recent: recent?.bytes, who: who, input: typed
                 ) { output in
                     switch output {
@@ -131,7 +131,7 @@ struct ConsoleCommand: Verb {
         defer { caught.stop() }
         return try await withThrowingTaskGroup(of: Int32?.self) { group in
             group.addTask {
-                try await client.console(
+                try await client.streams.console(
                     vm, readOnly: readOnly, take: take, recent: recent?.bytes, who: who, input: typed
                 ) { output in
                     switch output {

@@ -79,7 +79,7 @@ struct ExecCommand: Verb {
         return try await global.connect { client in
             if detach {
                 let id = CoveyClient.requestID()
-                _ = try await client.exec(vm, program, detach: true, id: id) { _ in }
+                _ = try await client.execs.run(vm, program, detach: true, id: id) { _ in }
                 let record = ExecRecord(id: id, arguments: command, running: true)
                 try global.printed.mutated(record, name: id)
                 return 0
@@ -91,8 +91,8 @@ struct ExecCommand: Verb {
     private func kill(_ target: String) async throws -> Int32 {
         guard let reference = ExecReference(argument: target), let exec = reference.exec else { return 2 }
         return try await global.connect { client in
-            var record = try await client.exec(reference.machine, beginning: exec)
-            try await client.signal(reference.machine, exec: record.id, signal?.number)
+            var record = try await client.execs.run(reference.machine, beginning: exec)
+            try await client.execs.signal(reference.machine, exec: record.id, signal?.number)
             if record.id == ExecRecord.main {
                 // Its VM stops with it, and cannot be asked any more.
                 try global.printed.mutated(record, name: record.id)
@@ -101,7 +101,7 @@ struct ExecCommand: Verb {
             // The default signal and KILL are meant to end the process. There is no watch of execs, so poll.
             let shouldExit = signal == nil || signal?.number == 9
             let deadline = ContinuousClock.now + .seconds(5)
-            while let now = try await client.execs(reference.machine).first(where: { $0.id == record.id }) {
+            while let now = try await client.execs.list(reference.machine).first(where: { $0.id == record.id }) {
                 record = now
                 guard shouldExit, now.running else { break }
                 guard ContinuousClock.now < deadline else {
@@ -127,7 +127,7 @@ struct ExecCommand: Verb {
                 Column("TERMINAL") { $0.terminal ? "yes" : "no" },
                 Column("COMMAND") { $0.arguments.joined(separator: " ") },
             ]
-            try global.printed.list(try await client.execs(name), columns) { $0.id }
+            try global.printed.list(try await client.execs.list(name), columns) { $0.id }
             return 0
         }
     }
@@ -143,7 +143,7 @@ extension CoveyClient {
             interactive: program.standardInput, terminal: program.terminal, detachKeys: detachKeys, forwardsHangup: true
         )
         let end = try await relay.relay { source, output in
-            try await exec(vm, program, size: relay.size, id: id, source: source, output: output)
+            try await execs.run(vm, program, size: relay.size, id: id, source: source, output: output)
         }
         guard program.terminal else {
             guard case .program(let exit) = end else { return (ErrorCode.cancelled.exitCode, false) }

@@ -35,7 +35,7 @@ struct LogsCommand: Verb {
         let since = since?.start(now: wallClockTime())
         let streams = try StandardStreams()
         return try await global.connect { client in
-            try await client.logs(
+            try await client.execs.logs(
                 target.machine, exec: target.exec, console: console, follow: follow, since: since,
                 tail: tail?.limit
             ) { chunk in

@@ -25,7 +25,7 @@ struct PortForwardCommand: Verb {
 
     func perform() async throws -> Int32 {
         return try await global.connect { client in
-            _ = try await client.machine(vm)
+            _ = try await client.machines.get(vm)
             let forwarding = Forwarding(client: client, machine: vm, reactor: try Reactor())
             let listeners = try rules.map { try forwarding.listen($0) }
             for listener in listeners { Standard.output("\(listener.endpoint) -> \(vm):\(listener.remote)\n") }

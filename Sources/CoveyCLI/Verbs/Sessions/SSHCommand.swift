@@ -54,7 +54,7 @@ struct SSHCommand: Verb {
         let call = try await BlockingPool("covey-ssh").run { _ in try self.words(login: login, host) }
         let program = try SSHCommand.program()
         try await global.of(host).connect { client in
-            let machine = try await client.machine(host.machine)
+            let machine = try await client.machines.get(host.machine)
             guard machine.spec.wanted == .running else {
                 throw CoveyError(
                     .conflict, "vm \(machine.metadata.name) is \(machine.status.phase.rawValue)",

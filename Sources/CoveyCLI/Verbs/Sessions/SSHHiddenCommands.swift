@@ -30,7 +30,7 @@ struct SSHProxyCommand: Verb {
         source.standardInput = { @Sendable () async throws -> [UInt8]? in try await streams.read() }
         let given = source
         return try await global.of(host).connect { client in
-            let exit = try await client.shell(host.machine, access, source: given) { piece in
+            let exit = try await client.streams.shell(host.machine, access, source: given) { piece in
                 switch piece {
                 case .stdout(let bytes): try await streams.write(STDOUT_FILENO, bytes)
                 case .stderr(let bytes): try await streams.write(STDERR_FILENO, bytes)
@@ -65,7 +65,7 @@ struct SSHKnownHostsCommand: Verb {
     func perform() async throws -> Int32 {
         let host = try SSHHost(vm)
         return try await global.of(host).connect { client in
-            let machine = try await client.machine(host.machine)
+            let machine = try await client.machines.get(host.machine)
             guard let key = machine.status.sshHostKey else {
                 throw CoveyError(
                     .conflict, "vm \(machine.metadata.name) has no host key yet",

@@ -35,7 +35,7 @@ struct PoolListCommand: Verb {
                 Column("WAITS") { "\($0.status.waits)" },
                 Column("PROBLEM") { $0.status.lastError?.message ?? "-" },
             ]
-            try global.printed.list(try await client.listPools(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.pools.list(), columns) { $0.metadata.name }
             return 0
         }
     }
@@ -71,7 +71,7 @@ struct PoolCreateCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let from = try await place.resolve(from, client, quiet: global.quiet)
-            let pool = try await client.createPool(name, from: from, size: size, labels: label.map)
+            let pool = try await client.pools.create(name, from: from, size: size, labels: label.map)
             try global.printed.mutated(pool, name: pool.metadata.name)
             return 0
         }
@@ -94,7 +94,7 @@ struct PoolSetCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let pool = try await client.resizePool(pool, to: size)
+            let pool = try await client.pools.resize(pool, to: size)
             try global.printed.mutated(pool, name: pool.metadata.name)
             return 0
         }
@@ -114,7 +114,7 @@ struct PoolInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let pool = try await client.pool(pool)
+            let pool = try await client.pools.get(pool)
             try global.printed.object(pool, name: pool.metadata.name)
             return 0
         }
@@ -135,9 +135,9 @@ struct PoolRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(pools) { name in
-                let pool = try await client.pool(name)
-                try await client.deletePool(name)
-                for machine in try await client.listMachines() where machine.spec.pool == pool.metadata.id {
+                let pool = try await client.pools.get(name)
+                try await client.pools.delete(name)
+                for machine in try await client.machines.list() where machine.spec.pool == pool.metadata.id {
                     try await EffectWait(client: client).deleted(machine)
                 }
                 try global.printed.mutated(pool, name: pool.metadata.name)

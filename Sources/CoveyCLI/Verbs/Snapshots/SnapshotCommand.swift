@@ -23,7 +23,7 @@ struct SnapshotListCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let snapshots = try await client.listSnapshots()
+            let snapshots = try await client.snapshots.list()
             let names = Dictionary(snapshots.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
             let columns: [Column<Snapshot>] = [
                 Column("NAME") { $0.metadata.name },
@@ -67,9 +67,9 @@ struct SnapshotCreateCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let (asked, left) = try await client.createSnapshot(of: vm, as: name, labels: label.map)
+            let (asked, left) = try await client.snapshots.create(of: vm, as: name, labels: label.map)
             try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
-            let snapshot = try await client.snapshot(asked.subject.metadata.id.description)
+            let snapshot = try await client.snapshots.get(asked.subject.metadata.id.description)
             try global.printed.mutated(snapshot, name: snapshot.metadata.name)
             guard !global.quiet else { return 0 }
             for sentence in left { Standard.error("covey: not copied: \(sentence)\n") }
@@ -115,9 +115,9 @@ struct SnapshotRestoreCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let snapshot = try await place.resolve(snapshot, client, quiet: global.quiet)
-            let asked = try await client.restoreSnapshot(snapshot, as: self.as, cold: cold)
+            let asked = try await client.snapshots.restore(snapshot, as: self.as, cold: cold)
             try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
-            let machine = try await client.machine(asked.subject.metadata.id.description)
+            let machine = try await client.machines.get(asked.subject.metadata.id.description)
             try global.printed.mutated(machine, name: machine.metadata.name)
             return 0
         }
@@ -137,7 +137,7 @@ struct SnapshotInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let snapshot = try await client.snapshot(snapshot)
+            let snapshot = try await client.snapshots.get(snapshot)
             try global.printed.object(snapshot, name: snapshot.metadata.name)
             return 0
         }
@@ -175,7 +175,7 @@ struct SnapshotScheduleCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let schedule = try every.map { try SnapshotSchedule(every: $0.duration, keep: keep) }
-            let machine = try await client.scheduleSnapshots(of: vm, schedule)
+            let machine = try await client.snapshots.schedule(of: vm, schedule)
             try global.printed.mutated(machine, name: machine.metadata.name)
             return 0
         }
@@ -196,7 +196,7 @@ struct SnapshotRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(snapshots) { name in
-                let asked = try await client.deleteSnapshot(name)
+                let asked = try await client.snapshots.delete(name)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 try global.printed.mutated(asked.subject, name: name)
             }

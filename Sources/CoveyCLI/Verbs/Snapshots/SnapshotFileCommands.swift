@@ -32,7 +32,7 @@ struct SnapshotExportCommand: Verb {
             }
             let streams = try StandardStreams()
             try await global.connect { client in
-                try await client.exportSnapshot(snapshot) { try await streams.write(STDOUT_FILENO, $0) }
+                try await client.snapshots.export(snapshot) { try await streams.write(STDOUT_FILENO, $0) }
             }
             return 0
         }
@@ -44,7 +44,7 @@ struct SnapshotExportCommand: Verb {
         let raw = target.raw
         do {
             try await global.connect { client in
-                try await client.exportSnapshot(snapshot) { [file] in try await Self.write($0, to: raw, of: file) }
+                try await client.snapshots.export(snapshot) { [file] in try await Self.write($0, to: raw, of: file) }
             }
             try check("fsync", partial) { fsync(raw) }
             try publish(partial)
@@ -102,7 +102,7 @@ struct SnapshotImportCommand: Verb {
     func perform() async throws -> Int32 {
         let bytes = try input()
         return try await global.connect { client in
-            let (snapshot, obstacle) = try await client.importSnapshot(as: name, bytes: bytes)
+            let (snapshot, obstacle) = try await client.snapshots.importSnapshot(as: name, bytes: bytes)
             try global.printed.mutated(snapshot, name: snapshot.metadata.name)
             if let obstacle, !global.quiet {
                 Standard.error(

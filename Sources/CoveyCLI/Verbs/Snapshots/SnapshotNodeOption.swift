@@ -19,7 +19,7 @@ extension CoveyClient {
     func snapshot(_ snapshot: String, on node: String, quiet: Bool) async throws -> String {
         let progress = Progress(quiet: quiet)
         defer { progress.clear() }
-        let there = try await replicateSnapshot(snapshot, to: node) {
+        let there = try await snapshots.replicate(snapshot, to: node) {
             progress.show(activity: "\(snapshot): copying to node \(node)", bytes: $0)
         }
         return "\(there.metadata.id)"

@@ -64,12 +64,12 @@ struct DoctorCommand: Verb {
 
     private func handleLeaks(_ client: CoveyClient) async throws -> Int32 {
         if let purge {
-            try await client.purgeLeak(purge)
+            try await client.system.purgeLeak(purge)
             Standard.output(purge + "\n")
             return 0
         }
         if let recover {
-            let recovered = try await client.recoverLeak(recover, as: newName, in: into)
+            let recovered = try await client.system.recoverLeak(recover, as: newName, in: into)
             try global.printed.mutated(recovered, name: recovered.name)
             return 0
         }
@@ -82,7 +82,7 @@ struct DoctorCommand: Verb {
             Column("MODIFIED") { $0.modifiedAt?.inSeconds ?? "-" }, Column("SIZE") { $0.size?.rounded ?? "-" },
             Column("NAME") { $0.name }, Column("REASON") { $0.reason },
         ]
-        let leaks = try await client.leaks()
+        let leaks = try await client.system.leaks()
         if leaks.isEmpty && global.printed.format == .table {
             Standard.output("no leaked resources\n")
         } else {

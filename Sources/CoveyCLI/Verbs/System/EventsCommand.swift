@@ -44,12 +44,12 @@ struct EventsCommand: Verb {
         let filter = EventFilter(machine: vm, since: since?.start(now: wallClockTime()), reasons: reason)
         return try await global.connect { client in
             guard follow else {
-                try global.printed.list(try await client.listEvents(filter), EventsCommand.columns) {
+                try global.printed.list(try await client.events.list(filter), EventsCommand.columns) {
                     $0.metadata.id.description
                 }
                 return 0
             }
-            try await client.watchEvents(filter) { event in
+            try await client.events.watch(filter) { event in
                 switch global.printed.format {
                 case .table:
                     Standard.output(

@@ -30,7 +30,7 @@ struct OperationListCommand: Verb {
                 Column("STATE") { $0.status.state.rawValue },
                 Column("CREATED") { $0.metadata.createdAt.inSeconds },
             ]
-            try global.printed.list(try await client.listOperations(), columns) { $0.metadata.id.description }
+            try global.printed.list(try await client.operations.list(), columns) { $0.metadata.id.description }
             return 0
         }
     }
@@ -49,7 +49,7 @@ struct OperationInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let operation = try await client.operation(id)
+            let operation = try await client.operations.get(id)
             try global.printed.object(operation, name: operation.metadata.id.description)
             return 0
         }
@@ -70,7 +70,7 @@ struct OperationWatchCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             let progress = Progress(quiet: global.quiet)
-            let last = try await client.watchOperation(id) { progress.show($0) }
+            let last = try await client.operations.watch(id) { progress.show($0) }
             progress.clear()
             try global.printed.object(last, name: last.metadata.id.description)
             if let error = last.status.error { throw error }
@@ -92,7 +92,7 @@ struct OperationCancelCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let operation = try await client.cancelOperation(id)
+            let operation = try await client.operations.cancel(id)
             try global.printed.mutated(operation, name: operation.metadata.id.description)
             return 0
         }

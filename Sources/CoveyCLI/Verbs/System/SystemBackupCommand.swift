@@ -25,7 +25,9 @@ struct SystemBackupCommand: Verb {
             guard !Standard.isTerminal(STDOUT_FILENO) else {
                 throw ValidationError("cannot write a backup to a terminal: specify a file, or redirect the output")
             }
-            try await global.connect { client in try await client.backup { try await Self.write($0, STDOUT_FILENO) } }
+            try await global.connect { client in
+                try await client.system.backup { try await Self.write($0, STDOUT_FILENO) }
+            }
             return 0
         }
         // Under another name until it is whole.
@@ -34,7 +36,7 @@ struct SystemBackupCommand: Verb {
         let target = try openFile(partial, [.writeOnly, .create, .exclusive], mode: 0o600)
         let raw = target.raw
         do {
-            try await global.connect { client in try await client.backup { try await Self.write($0, raw) } }
+            try await global.connect { client in try await client.system.backup { try await Self.write($0, raw) } }
             try check("fsync", partial) { fsync(raw) }
             try check("rename", file) { rename(partial, file) }
             try syncFolder(parentFolder(file))

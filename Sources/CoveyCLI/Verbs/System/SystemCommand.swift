@@ -33,7 +33,7 @@ struct SystemDiskCommand: Verb {
                 Column("SIZE") { $0.size.rounded }, Column("ALLOCATED") { $0.allocated.rounded },
                 Column("RECLAIMABLE") { $0.reclaimable.rounded },
             ]
-            try global.printed.list(try await client.diskUsage(), columns) { $0.kind.rawValue }
+            try global.printed.list(try await client.system.diskUsage(), columns) { $0.kind.rawValue }
             return 0
         }
     }

@@ -46,8 +46,8 @@ struct SystemLogLevelCommand: Verb {
 
     func perform() async throws -> Int32 {
         let setting = try await global.connect { client in
-            guard let level else { return try await client.logLevel() }
-            return try await client.setLogLevel(level.level)
+            guard let level else { return try await client.system.logLevel() }
+            return try await client.system.setLogLevel(level.level)
         }
         try global.printed.object(setting, name: setting.level.rawValue)
         return 0

@@ -32,7 +32,7 @@ struct SystemShutdownCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let ends = try await client.shutDownHost(within: deadline?.duration, cancel: cancel)
+            let ends = try await client.system.shutDownHost(within: deadline?.duration, cancel: cancel)
             let columns: [Column<MachineShutdown>] = [
                 Column("NAME") { $0.name },
                 Column("STATE") {

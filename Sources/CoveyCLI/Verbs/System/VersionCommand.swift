@@ -24,7 +24,7 @@ struct VersionCommand: Verb {
         var missing: CoveyError?
         if !client {
             do {
-                versions.daemon = try await global.connect { try await $0.version() }
+                versions.daemon = try await global.connect { try await $0.system.version() }
             } catch let error as CoveyError where error.code == .unavailable {
                 // The program's own version is an answer, too.
                 missing = error

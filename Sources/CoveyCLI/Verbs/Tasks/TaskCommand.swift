@@ -36,7 +36,7 @@ struct TaskListCommand: Verb {
             Column("CREATED") { $0.metadata.createdAt.inSeconds },
             Column("DETAIL") { $0.detail },
         ]
-        let tasks = try await global.connect { try await $0.listTasks(of: task) }
+        let tasks = try await global.connect { try await $0.tasks.list(of: task) }
         try global.printed.list(tasks.inOrder, columns) { $0.metadata.name }
         return 0
     }
@@ -54,7 +54,7 @@ struct TaskInspectCommand: Verb {
     var task: String
 
     func perform() async throws -> Int32 {
-        let found = try await global.connect { try await $0.task(task) }
+        let found = try await global.connect { try await $0.tasks.get(task) }
         try global.printed.object(found, name: found.metadata.name)
         return 0
     }
@@ -92,7 +92,7 @@ struct TaskWaitCommand: Verb {
     private func wait(_ client: CoveyClient) async throws -> Int32 {
         var code: Int32 = 0
         for name in tasks {
-            let task = try await client.task(name)
+            let task = try await client.tasks.get(name)
             guard task.spec.options.schedule == nil || task.spec.isAborted else {
                 throw CoveyError(
                     .conflict, "task \(name) is a schedule, which never finishes",
@@ -121,7 +121,7 @@ struct TaskCancelCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(tasks) { name in
-                let asked = try await client.cancelTask(name)
+                let asked = try await client.tasks.cancel(name)
                 let task = try await client.settle(asked, "cancelling") { $0.status.phase.isFinal } ?? asked
                 try global.printed.mutated(task, name: task.metadata.name)
             }
@@ -143,7 +143,7 @@ struct TaskRetryCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(tasks) { name in
-                let task = try await client.retryTask(name)
+                let task = try await client.tasks.retry(name)
                 try global.printed.mutated(task, name: task.metadata.name)
             }
         }
@@ -168,7 +168,7 @@ struct TaskRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(tasks) { name in
-                let task = try await client.deleteTask(name, force: force)
+                let task = try await client.tasks.delete(name, force: force)
                 _ = try await client.settle(task, "deleting") { _ in false }
                 try global.printed.mutated(task, name: task.metadata.name)
             }

@@ -42,7 +42,7 @@ struct TaskCopyCommand: Verb {
             }
             guard task.spec.hasChildren else { return try await copy(paths, of: task, to: destination, client) }
             var code: Int32 = 0
-            for child in try await client.listTasks(of: "\(task.metadata.id)").inOrder {
+            for child in try await client.tasks.list(of: "\(task.metadata.id)").inOrder {
                 do {
                     let own = try await copy(paths, of: child, to: "\(destination)/\(child.spec.index ?? 0)", client)
                     if code == 0 { code = own }
@@ -64,7 +64,7 @@ struct TaskCopyCommand: Verb {
             _ = try task.index(ofCollected: path, in: attempt)
             guard target != "-" else {
                 let streams = try StandardStreams()
-                return try await client.taskFile(id, attempt: attempt.number, path: path) {
+                return try await client.tasks.file(id, attempt: attempt.number, path: path) {
                     try await streams.write(STDOUT_FILENO, $0)
                 }
             }
@@ -79,7 +79,7 @@ struct TaskCopyCommand: Verb {
         let copying = Copying(
             client: client, progress: CopyProgress(quiet: true), isExact: false, followsLink: false, user: nil)
         try await copying.unpack(to: target) { write in
-            try await client.taskFile(task.metadata.id, attempt: attempt.number, path: path, output: write)
+            try await client.tasks.file(task.metadata.id, attempt: attempt.number, path: path, output: write)
         }
     }
 

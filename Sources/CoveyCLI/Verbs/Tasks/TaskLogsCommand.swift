@@ -33,7 +33,7 @@ struct TaskLogsCommand: Verb {
                 _ = try await output.follow(task)
             } else {
                 for one in task.spec.hasChildren
-                    ? try await client.listTasks(of: "\(task.metadata.id)").inOrder : [task]
+                    ? try await client.tasks.list(of: "\(task.metadata.id)").inOrder : [task]
                 where !one.status.attempts.isEmpty {
                     try await output.print(try one.attempt(nil), of: one, follow: false)
                 }
@@ -46,9 +46,9 @@ struct TaskLogsCommand: Verb {
 extension CoveyClient {
     /// A task by name; for a schedule its newest run.
     func newestRun(of name: String) async throws -> BatchTask {
-        let task = try await self.task(name)
+        let task = try await self.tasks.get(name)
         guard task.spec.options.schedule != nil else { return task }
-        guard let run = try await listTasks(of: name).inOrder.last else {
+        guard let run = try await tasks.list(of: name).inOrder.last else {
             throw CoveyError(.notFound, "schedule \(name) has no run yet", remedy: "covey task ls shows when it is due")
         }
         return run

@@ -33,7 +33,7 @@ final class TaskOutput: Sendable {
                 if array.status.children?.created ?? 0 <= index { break }
             }
             do {
-                let child = try await followAttempts(try await client.task("\(task.metadata.name).\(index)"))
+                let child = try await followAttempts(try await client.tasks.get("\(task.metadata.name).\(index)"))
                 child.reportMissing()
                 if child.status.phase == .failed { note(child, child.status.message) }
             } catch let error as CoveyError where error.code == .notFound { note(task, error.message) }
@@ -73,7 +73,7 @@ final class TaskOutput: Sendable {
         while true {
             do {
                 return try await client.reconnecting {
-                    try await client.taskLog(
+                    try await client.tasks.log(
                         task.metadata.id, attempt: attempt.number, from: position.withLock { $0 }, follow: follow
                     ) { [self] piece in
                         guard let (new, dropped) = position.withLock({ $0.advance(over: piece) }) else { return }

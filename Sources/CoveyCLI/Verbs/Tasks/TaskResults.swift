@@ -58,7 +58,7 @@ extension CoveyClient {
     func result(of task: BatchTask, orUntil holds: @escaping @Sendable (BatchTask) -> Bool = { _ in false })
         async throws -> BatchTask
     {
-        guard let found = try await waitForTask(task.metadata.id, until: { holds($0) || $0.status.phase.isFinal })
+        guard let found = try await tasks.wait(task.metadata.id, until: { holds($0) || $0.status.phase.isFinal })
         else {
             throw CoveyError(.notFound, "task \(task.metadata.name) was deleted")
         }
@@ -71,7 +71,7 @@ extension CoveyClient {
     {
         do {
             return try await withDeadline(.seconds(120), "\(doing) task \(task.metadata.name)") {
-                try await waitForTask(task.metadata.id, until: holds)
+                try await tasks.wait(task.metadata.id, until: holds)
             }
         } catch var error as CoveyError where error.code == .deadline {
             error.remedy = "the request is stored, and is still carried out; see covey task ls and covey node ls"

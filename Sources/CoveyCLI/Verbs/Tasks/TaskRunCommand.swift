@@ -97,7 +97,7 @@ struct TaskRunCommand: Verb {
             let kernel = MissingKernel(request: submission.machine, quiet: global.quiet)
             let task = try await MissingVolumes(request: submission.machine, quiet: global.quiet).reporting(client) {
                 try await kernel.importing(client) {
-                    try await client.submitTask(submission, steps: MissingVolumes.steps)
+                    try await client.tasks.submit(submission, steps: MissingVolumes.steps)
                 }
             }
             guard detach || options.cron != nil else { return try await follow(task, client).reportResult() }
@@ -148,7 +148,7 @@ struct TaskRunCommand: Verb {
             }
             group.addTask {
                 var received = signals.signals.makeAsyncIterator()
-                if await received.next() != nil { _ = try await client.cancelTask("\(task.metadata.id)") }
+                if await received.next() != nil { _ = try await client.tasks.cancel("\(task.metadata.id)") }
                 _ = await received.next()
                 throw CoveyError(.cancelled, "task \(task.metadata.name) is being cancelled")
             }

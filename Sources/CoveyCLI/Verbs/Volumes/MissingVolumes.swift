@@ -13,7 +13,7 @@ struct MissingVolumes: Sendable {
     func reporting<Response>(_ client: CoveyClient, _ send: () async throws -> Response) async throws -> Response {
         var missing: [String] = []
         for mount in request.volumes where !quiet && !mount.readOnly {
-            if try await ifFound({ try await client.volume(mount.volume) }) == nil { missing.append(mount.volume) }
+            if try await ifFound({ try await client.volumes.get(mount.volume) }) == nil { missing.append(mount.volume) }
         }
         let response = try await send()
         for name in missing {

@@ -23,7 +23,7 @@ struct VolumeAttachCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let both = try await client.attachVolume(
+            let both = try await client.volumes.attach(
                 volume, to: place.machine, at: place.path, readOnly: place.readOnly)
             let name = both.machine.metadata.name
             if both.machine.status.phase == .running {
@@ -60,13 +60,13 @@ struct VolumeDetachCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let both = try await client.detachVolume(volume, from: vm)
+            let both = try await client.volumes.detach(volume, from: vm)
             let name = both.volume.metadata.name
             var detached = both.volume
             if both.machine.spec.volumes.contains(where: { $0.volumeID == detached.metadata.id }) {
                 let change = FieldChange(field: "volumes.\(name)", from: name, to: nil)
                 try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
-                detached = try await client.volume(name)
+                detached = try await client.volumes.get(name)
             }
             try global.printed.mutated(detached, name: name)
             return 0

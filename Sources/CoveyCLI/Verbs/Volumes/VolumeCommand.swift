@@ -32,12 +32,12 @@ struct VolumeListCommand: Verb {
                     return users.isEmpty ? "-" : users.joined(separator: ",")
                 },
             ]
-            let nodes = client.isClusterWide ? (try? await client.listNodes()) ?? [] : []
+            let nodes = client.isClusterWide ? (try? await client.nodes.list()) ?? [] : []
             if nodes.count > 1 {
                 let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
                 columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 4)
             }
-            try global.printed.list(try await client.listVolumes(), columns) { $0.metadata.name }
+            try global.printed.list(try await client.volumes.list(), columns) { $0.metadata.name }
             return 0
         }
     }
@@ -72,10 +72,10 @@ struct VolumeCreateCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.createVolume(
+            let asked = try await client.volumes.create(
                 name, size: size, format: raw ? .raw : .ext4, labels: label.map, on: node)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volume(name), name: name)
+            try global.printed.mutated(try await client.volumes.get(name), name: name)
             return 0
         }
     }
@@ -94,7 +94,7 @@ struct VolumeInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let volume = try await client.volume(volume)
+            let volume = try await client.volumes.get(volume)
             try global.printed.object(volume, name: volume.metadata.name)
             return 0
         }
@@ -115,7 +115,7 @@ struct VolumeRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(volumes) { name in
-                let asked = try await client.deleteVolume(name)
+                let asked = try await client.volumes.delete(name)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 try global.printed.mutated(asked.subject, name: name)
             }
@@ -143,9 +143,9 @@ struct VolumeResizeCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.resizeVolume(volume, to: size)
+            let asked = try await client.volumes.resize(volume, to: size)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volume(volume), name: asked.subject.metadata.name)
+            try global.printed.mutated(try await client.volumes.get(volume), name: asked.subject.metadata.name)
             return 0
         }
     }
@@ -171,9 +171,9 @@ struct VolumeSnapshotCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let asked = try await client.snapshotVolume(volume, as: snapshot)
+            let asked = try await client.volumes.snapshot(volume, as: snapshot)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volume(snapshot), name: snapshot)
+            try global.printed.mutated(try await client.volumes.get(snapshot), name: snapshot)
             return 0
         }
     }

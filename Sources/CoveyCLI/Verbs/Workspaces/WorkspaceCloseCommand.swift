@@ -25,7 +25,7 @@ struct WorkspaceCloseCommand: Verb {
             try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
                 if session.workspace.machine != nil, !force { try await requirePulled(session) }
                 if let id = session.workspace.machineID {
-                    let asked = try await client.deleteMachine(id, force: true, graceful: true)
+                    let asked = try await client.machines.delete(id, force: true, graceful: true)
                     try await client.finishShowing(asked.operation, quiet: global.quiet)
                 } else {
                     note("vm \(session.workspace.name) was already deleted")

@@ -71,7 +71,7 @@ struct WorkspaceListCommand: Verb {
                 found += try await search.gone(try await Checkout(".", git: search.git), besides: found)
             } catch let error as CoveyError where [.invalid, .unsupported, .denied].contains(error.code) {
                 // Not in a checkout of one's own, or without git: those that have a machine.
-                found = try await client.listMachines().compactMap { Workspace($0) }
+                found = try await client.machines.list().compactMap { Workspace($0) }
             }
             let columns: [Column<Workspace>] = [
                 Column("NAME") { $0.name },

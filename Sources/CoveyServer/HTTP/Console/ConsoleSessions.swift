@@ -6,7 +6,7 @@ internal import SwiftProtobuf
 /// `/v1/session`: logs a browser in and out.
 struct ConsoleSessions: Sendable {
     let context: ServiceContext
-    let transport: HTTPTransport
+    let transport: DirectTransport
     let request: MessageType
 
     func create(_ exchange: HTTPExchange) async throws {

@@ -31,7 +31,7 @@ struct VMKillCommand: Verb {
         try await global.connect { client in
             try await forEach(vms) { name in
                 let number = signal?.number == 9 ? nil : signal?.number
-                let asked = try await client.killMachine(name, signal: number, powerOff: powerOff)
+                let asked = try await client.machines.kill(name, signal: number, powerOff: powerOff)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 let effects = EffectWait(client: client)
                 if asked.operation != nil, asked.subject.spec.removeWhenStopped {

@@ -29,7 +29,7 @@ struct VMMigrateCommand: MachineVerb {
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
-        let asked = try await client.migrateMachine(name, to: to, mode: mode)
+        let asked = try await client.machines.migrate(name, to: to, mode: mode)
         if let reason = asked.notLive {
             Standard.error("covey: \(name) cannot move live: \(reason); using --mode \(asked.mode.rawValue)\n")
         }

@@ -22,6 +22,6 @@ struct VMPauseCommand: MachineVerb {
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
-        try await client.pauseMachine(name)
+        try await client.machines.pause(name)
     }
 }

@@ -34,7 +34,7 @@ struct VMPruneCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let unused = try await client.listMachines(labels: label.map).filter(VMPruneCommand.isUnused)
+            let unused = try await client.machines.list(labels: label.map).filter(VMPruneCommand.isUnused)
             if !dryRun, !force, !unused.isEmpty, Standard.isTerminal(STDIN_FILENO) { try await confirm(unused) }
             var deleted: [VirtualMachine] = []
             var code: Int32 = 0
@@ -56,8 +56,8 @@ struct VMPruneCommand: Verb {
     /// Returns false for a VM that has come into use since it was listed.
     private func delete(_ id: String, _ client: CoveyClient) async throws -> Bool {
         if dryRun { return true }
-        guard VMPruneCommand.isUnused(try await client.machine(id)) else { return false }
-        try await client.finishShowing(try await client.deleteMachine(id).operation, quiet: global.quiet)
+        guard VMPruneCommand.isUnused(try await client.machines.get(id)) else { return false }
+        try await client.finishShowing(try await client.machines.delete(id).operation, quiet: global.quiet)
         return true
     }
 

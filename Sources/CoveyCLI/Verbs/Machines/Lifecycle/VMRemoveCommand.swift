@@ -19,7 +19,7 @@ struct VMRemoveCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(vms) { name in
-                let asked = try await client.deleteMachine(name, force: force)
+                let asked = try await client.machines.delete(name, force: force)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 try global.printed.mutated(asked.subject, name: name)
             }

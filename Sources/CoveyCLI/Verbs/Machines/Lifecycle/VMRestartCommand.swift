@@ -20,14 +20,14 @@ struct VMRestartCommand: MachineVerb {
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
         if let time {
-            guard try await !client.machine(name).spec.removeWhenStopped else {
+            guard try await !client.machines.get(name).spec.removeWhenStopped else {
                 throw CoveyError(
                     .conflict, "-t stops vm \(name) first, which would delete it because it was run with --rm",
                     remedy: "covey vm set \(name) --stop-timeout \(time.duration.text) && covey restart \(name)")
             }
-            let stop = try await client.stopMachine(name, timeout: time.duration)
+            let stop = try await client.machines.stop(name, timeout: time.duration)
             try await client.finishShowing(stop.operation, quiet: global.quiet, limit: timeout?.duration)
         }
-        return try await client.restartMachine(name)
+        return try await client.machines.restart(name)
     }
 }

@@ -21,6 +21,6 @@ struct VMResumeCommand: MachineVerb {
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
-        try await client.resumeMachine(name)
+        try await client.machines.resume(name)
     }
 }

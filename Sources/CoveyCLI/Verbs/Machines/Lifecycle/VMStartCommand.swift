@@ -29,7 +29,7 @@ struct VMStartCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(vms) { name in
-                let asked = try await client.startMachine(name, cold: cold)
+                let asked = try await client.machines.start(name, cold: cold)
                 try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
                 try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
             }

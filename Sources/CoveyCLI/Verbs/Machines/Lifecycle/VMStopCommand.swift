@@ -23,7 +23,7 @@ struct VMStopCommand: Verb {
     func perform() async throws -> Int32 {
         try await global.connect { client in
             try await forEach(vms) { name in
-                let asked = try await client.stopMachine(name, timeout: timeout?.duration, force: force)
+                let asked = try await client.machines.stop(name, timeout: timeout?.duration, force: force)
                 try await client.finishShowing(asked.operation, quiet: global.quiet)
                 let effects = EffectWait(client: client)
                 if asked.operation != nil, asked.subject.spec.removeWhenStopped {

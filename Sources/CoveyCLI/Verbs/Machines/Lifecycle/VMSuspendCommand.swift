@@ -22,6 +22,6 @@ struct VMSuspendCommand: MachineVerb {
     var vms: [String]
 
     func ask(_ client: CoveyClient, _ name: String) async throws -> Mutation<VirtualMachine> {
-        try await client.suspendMachine(name)
+        try await client.machines.suspend(name)
     }
 }

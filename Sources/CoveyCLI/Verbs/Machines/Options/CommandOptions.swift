@@ -54,10 +54,10 @@ extension CoveyClient {
             return image.status.configuration
         }
         let id = image.metadata.id.description
-        for operation in try await listOperations()
+        for operation in try await operations.list()
         where operation.spec.targetID == id && !operation.status.state.isFinal {
-            try await finish(operation)
+            try await operations.finish(operation)
         }
-        return try await self.image(id).status.configuration
+        return try await self.images.get(id).status.configuration
     }
 }

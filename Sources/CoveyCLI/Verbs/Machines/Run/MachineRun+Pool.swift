@@ -35,10 +35,10 @@ extension MachineRun {
                     let id = try await waitUntilResumed(client, taken)
                     // Read first: with --rm the VM may be gone as soon as its command has started.
                     let printsRecord = [.json, .yaml].contains(global.printed.format)
-                    let now = printsRecord ? try await client.machine(id) : taken.subject
+                    let now = printsRecord ? try await client.machines.get(id) : taken.subject
                     do {
                         if !arguments.isEmpty {
-                            _ = try await client.exec(id, program, detach: true, id: exec) { _ in }
+                            _ = try await client.execs.run(id, program, detach: true, id: exec) { _ in }
                         }
                     } catch {
                         try await cleanUp(client, id)
@@ -69,9 +69,9 @@ extension MachineRun {
     private func take(
         from pool: String, as name: String?, _ claim: PoolClaim, _ client: CoveyClient
     ) async throws -> Mutation<VirtualMachine> {
-        let taken = try await client.takeMachine(from: pool, as: name, claim)
+        let taken = try await client.pools.take(from: pool, as: name, claim)
         if claim.isApplied(to: taken.subject) { return taken }
-        _ = try await client.deleteMachine(taken.subject.metadata.id.description, force: true)
+        _ = try await client.machines.delete(taken.subject.metadata.id.description, force: true)
         throw CoveyError(
             .unsupported, "the daemon is too old to apply --label, --env, --ttl or --egress to a VM from a pool",
             remedy: "upgrade the daemon, or omit these options")

@@ -45,7 +45,7 @@ struct MachineRun: Action {
             return try await makeEach { name in
                 try await volumes.reporting(client) {
                     if count == nil { return try await kernel.createMachine(client) }
-                    return try await client.createMachine(
+                    return try await client.machines.create(
                         named(name, kernel.request), steps: kernel.steps, dryRun: dryRun)
                 }
             } finish: { made in
@@ -81,7 +81,7 @@ struct MachineRun: Action {
         sayIfPending(made.subject)
         try await CreateWait(goal: wait ?? .created, limit: timeout, quiet: global.quiet)
             .wait(client, made)
-        let now = wait == nil ? made.subject : try await client.machine(name)
+        let now = wait == nil ? made.subject : try await client.machines.get(name)
         try global.printed.mutated(now, name: name)
     }
 
@@ -100,7 +100,7 @@ struct MachineRun: Action {
         let end: ProgramRelay.End
         do {
             end = try await relay.relay { source, output in
-                try await client.attach(
+                try await client.execs.attach(
                     id, offsets: (0, 0), size: relay.size, source: source, output: output)
             }
         } catch {
@@ -129,7 +129,7 @@ struct MachineRun: Action {
         let id = made.metadata.id.description
         let relay = ProgramRelay(interactive: false, terminal: false)
         let end = try await relay.relay { _, output in
-            try await client.logs(id, console: true, follow: true) { try await output(.stdout($0.bytes)) }
+            try await client.execs.logs(id, console: true, follow: true) { try await output(.stdout($0.bytes)) }
             return nil
         }
         guard end == .program(nil) else {
@@ -137,7 +137,7 @@ struct MachineRun: Action {
             return ErrorCode.cancelled.exitCode
         }
         do {
-            let last = try await client.machine(id)
+            let last = try await client.machines.get(id)
             try await EffectWait(client: client).runEnded(last)
             if let error = last.status.lastError, last.status.phase == .failed { throw error }
             return last.status.exitCode ?? 0
@@ -150,7 +150,7 @@ struct MachineRun: Action {
     func cleanUp(_ client: CoveyClient, _ id: String) async throws {
         guard rm else { return }
         do {
-            let asked = try await client.deleteMachine(id, force: true)
+            let asked = try await client.machines.delete(id, force: true)
             try await EffectWait(client: client).deleted(asked.subject)
         } catch let error as CoveyError where error.code == .notFound {
             // The daemon was faster.
@@ -160,7 +160,7 @@ struct MachineRun: Action {
     private func giveUp(_ client: CoveyClient, _ id: String, _ operation: Operation?) async throws {
         if let operation {
             do {
-                _ = try await client.cancelOperation(operation.metadata.id.description)
+                _ = try await client.operations.cancel(operation.metadata.id.description)
             } catch let error as CoveyError where error.code == .conflict {
                 // It has started in the meantime.
             }

@@ -12,13 +12,13 @@ struct ClusterOverview: Sendable {
     init() {}
 
     init(_ client: CoveyClient) async {
-        async let counts = try? client.countTasks()
-        if client.isClusterWide { nodes = (try? await client.listNodes()) ?? [] }
+        async let counts = try? client.tasks.count()
+        if client.isClusterWide { nodes = (try? await client.nodes.list()) ?? [] }
         histories = await withTaskGroup(of: (NodeID, [UsageSample]?).self) { [nodes] group in
             for node in nodes where node.isReady {
                 group.addTask {
                     let samples = try? await withDeadline(.seconds(2), "reading a node's usage") {
-                        try await client.history(ofNode: node.metadata.name)
+                        try await client.nodes.history(ofNode: node.metadata.name)
                     }
                     return (node.metadata.id, samples)
                 }

@@ -15,7 +15,7 @@ struct PsCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machines = try await client.listMachines()
+            let machines = try await client.machines.list()
             let shown = machines.filter { all || !$0.status.phase.isDown }
             try global.printed.list(shown, try await MachineColumns.columns(for: shown, of: client)) {
                 $0.metadata.name
@@ -56,7 +56,7 @@ enum MachineColumns {
         for machines: [VirtualMachine], of client: CoveyClient
     ) async throws -> [Column<VirtualMachine>] {
         guard Set(machines.map(\.status.node)).count > 1, client.isClusterWide,
-            let nodes = try? await client.listNodes()
+            let nodes = try? await client.nodes.list()
         else { return all }
         let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
         var columns = all

@@ -41,7 +41,7 @@ struct TopCommand: Verb {
     }
 
     private func once(_ client: CoveyClient) async throws -> Int32 {
-        let before = try await client.figures(vms)
+        let before = try await client.machines.stats(vms)
         guard global.printed.format == .table else {
             try global.printed.list(before, TopColumns.all(before: before)) { $0.name }
             return 0
@@ -49,7 +49,7 @@ struct TopCommand: Verb {
         let earlier = await overview(client)
         // A rate needs two samples, --interval apart.
         try await Task.sleep(for: pause)
-        let now = TopColumns.sorted(try await client.figures(vms), before: before)
+        let now = TopColumns.sorted(try await client.machines.stats(vms), before: before)
         Standard.output(await overview(client).text(since: earlier))
         try global.printed.list(now, TopColumns.all(before: before)) { $0.name }
         return 0
@@ -78,7 +78,7 @@ struct TopCommand: Verb {
             group.addTask {
                 var (before, earlier) = ([MachineUse](), ClusterOverview())
                 while true {
-                    let (now, cluster) = (try await client.figures(vms), await overview(client))
+                    let (now, cluster) = (try await client.machines.stats(vms), await overview(client))
                     try await show(now, before: before, below: cluster.text(since: earlier), session)
                     (before, earlier) = (now, cluster)
                     // Samples are --interval apart.

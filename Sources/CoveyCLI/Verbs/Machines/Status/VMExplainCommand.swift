@@ -15,12 +15,12 @@ struct VMExplainCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.machine(vm)
+            let machine = try await client.machines.get(vm)
             let filter = EventFilter(machine: machine.metadata.id.description)
             let explanation = MachineExplanation(
-                machine, images: try await client.listImages(), kernels: try await client.listKernels(),
-                operations: try await client.listOperations(), events: try await client.listEvents(filter),
-                nodes: machine.status.unscheduled == nil ? [] : try await client.explainPlacement(of: vm))
+                machine, images: try await client.images.list(), kernels: try await client.kernels.list(),
+                operations: try await client.operations.list(), events: try await client.events.list(filter),
+                nodes: machine.status.unscheduled == nil ? [] : try await client.nodes.explainPlacement(of: vm))
             switch global.printed.format {
             case .table: Standard.output(explanation.text)
             case .json, .yaml, .name: try global.printed.object(explanation, name: explanation.name)

@@ -15,7 +15,7 @@ struct VMInspectCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.machine(vm)
+            let machine = try await client.machines.get(vm)
             // Comments of YAML, for people.
             if global.printed.format == .table {
                 for line in machine.lineage { Standard.output("# \(line)\n") }

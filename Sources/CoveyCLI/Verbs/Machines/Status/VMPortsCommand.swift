@@ -15,16 +15,16 @@ struct VMPortsCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.machine(vm)
+            let machine = try await client.machines.get(vm)
             var listening: [ListeningPort] = []
             do {
-                listening = try await client.listeningPorts(machine.metadata.id.description)
+                listening = try await client.machines.listeningPorts(machine.metadata.id.description)
             } catch let error as CoveyError where [.conflict, .unavailable, .unsupported].contains(error.code) {
                 // What is published is known without the guest.
                 Standard.error(
                     "covey: cannot list the listening ports of vm \(machine.metadata.name): \(error.message)\n")
             }
-            let nodes = client.isClusterWide ? try? await client.listNodes() : nil
+            let nodes = client.isClusterWide ? try? await client.nodes.list() : nil
             let node = machine.status.node.map { id in nodes?.first { $0.metadata.id == id }?.metadata.name ?? "\(id)" }
             let columns: [Column<MachinePort>] = [
                 Column("PORT") { "\($0.port)/\($0.transport.rawValue)" },

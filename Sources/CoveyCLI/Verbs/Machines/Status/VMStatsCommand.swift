@@ -38,14 +38,14 @@ struct VMStatsCommand: Verb {
     func perform() async throws -> Int32 {
         let pause = interval?.duration ?? .seconds(1)
         return try await global.connect { client in
-            var before = try await client.figures(vms)
+            var before = try await client.machines.stats(vms)
             // Only a table says what was used in a while: two looks tell.
             if global.printed.format != .table { try show(before, before: []) }
             guard watch || global.printed.format == .table else { return try code(before) }
             repeat {
                 // What the user asked for: figures of so long a time.
                 try await Task.sleep(for: pause)
-                let now = try await client.figures(vms)
+                let now = try await client.machines.stats(vms)
                 if watch, Standard.isTerminal(1), global.printed.format == .table {
                     Standard.styledOutput("\u{1B}[H\u{1B}[2J")
                 }

@@ -15,7 +15,7 @@ struct VMTimelineCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await global.connect { client in
-            let machine = try await client.machine(vm)
+            let machine = try await client.machines.get(vm)
             let stages = machine.status.timeline
             switch global.printed.format {
             case .table: Standard.output(TimelineDrawing.text(stages))

@@ -22,7 +22,7 @@ struct EffectWait: Sendable {
     /// The VM as it is after an operation; as it was if it has been deleted since.
     func current(_ machine: VirtualMachine) async throws -> VirtualMachine {
         do {
-            return try await client.machine(machine.metadata.id.description)
+            return try await client.machines.get(machine.metadata.id.description)
         } catch let error as CoveyError where error.code == .notFound { return machine }
     }
 
@@ -30,7 +30,7 @@ struct EffectWait: Sendable {
         _ machine: VirtualMachine, _ state: String, until holds: @escaping @Sendable (VirtualMachine) -> Bool
     ) async throws -> VirtualMachine? {
         do {
-            return try await client.waitForMachine(machine.metadata.id, within: EffectWait.limit, until: holds)
+            return try await client.machines.wait(machine.metadata.id, within: EffectWait.limit, until: holds)
         } catch let error as CoveyError where error.code == .deadline || error.code == .unavailable {
             Standard.error("warning: vm \(machine.metadata.name) may not be \(state) yet: \(error.message)\n")
             return nil

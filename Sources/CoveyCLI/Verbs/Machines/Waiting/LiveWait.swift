@@ -38,7 +38,7 @@ struct LiveWait: Sendable {
     ) async throws -> VirtualMachine? {
         let generation = machine.metadata.generation
         do {
-            return try await client.waitForMachine(machine.metadata.id, within: LiveWait.limit) { now in
+            return try await client.machines.wait(machine.metadata.id, within: LiveWait.limit) { now in
                 let isLeaving = now.spec.volumes.contains { $0.leaving && volumes.contains($0.volume[...]) }
                 return (now.status.observedGeneration >= generation && !isLeaving) || now.status.phase != .running
             }

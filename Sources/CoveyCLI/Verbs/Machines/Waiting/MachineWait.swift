@@ -22,15 +22,15 @@ struct MachineWait: Sendable {
 
     private func seen(_ client: CoveyClient, _ name: String) async throws -> VirtualMachine? {
         // Watch by id, because the name can be reused.
-        var known = try await client.machine(name)
+        var known = try await client.machines.get(name)
         let first = known.metadata
         let last = try await client.reconnecting(includingStore: true) {
             // The VM's own error also ends the watch. It is thrown below, where it cannot be mistaken for an outage.
-            try await client.watchMachine(first.id) { (try? reached($0)) != false }
+            try await client.machines.watchUntil(first.id) { (try? reached($0)) != false }
         }
         guard let last else {
             // With --rm, the deletion may be the first change that the watch reports.
-            guard goal == .exit, let code = try? await client.waitForExit("\(first.id)") else {
+            guard goal == .exit, let code = try? await client.machines.waitForExit("\(first.id)") else {
                 throw CoveyError.notFound("vm", first.name)
             }
             (known.status.phase, known.status.exitCode) = (.deleting, code)

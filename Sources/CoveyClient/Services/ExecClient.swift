@@ -3,35 +3,13 @@ package import CoveyModel
 internal import GRPCCore
 internal import Synchronization
 
-/// What a caller gives to a program while it runs.
-package struct ExecSource: Sendable {
-    /// Waits for the next bytes of standard input; nil at its end. Nil where there is none.
-    package var standardInput: (@Sendable () async throws -> [UInt8]?)?
-    /// Sizes and signals.
-    package var control: AsyncStream<ExecInput>
-    /// Takes back bytes of standard input that could not be sent; nil where they are lost.
-    var unsent: (@Sendable ([UInt8]) -> Void)?
+extension CoveyClient { package var execs: ExecClient { ExecClient(client: self) } }
 
-    /// Makes a source that takes back what could not be sent.
-    init(
-        standardInput: @escaping @Sendable () async throws -> [UInt8]?, control: AsyncStream<ExecInput>,
-        unsent: @escaping @Sendable ([UInt8]) -> Void
-    ) {
-        self.init(standardInput: standardInput, control: control)
-        self.unsent = unsent
-    }
+/// The processes in VMs, and their output.
+package struct ExecClient: ServiceClient {
+    let client: CoveyClient
+    var rpc: Covey_V1_VirtualMachines.Client<DaemonTransport> { .init(wrapping: client.grpc) }
 
-    /// Makes a source.
-    package init(
-        standardInput: (@Sendable () async throws -> [UInt8]?)? = nil,
-        control: AsyncStream<ExecInput> = AsyncStream { _ in }
-    ) {
-        self.standardInput = standardInput
-        self.control = control
-    }
-}
-
-extension CoveyClient {
     /// Runs a program in a guest and relays it. Without standard input, or with a terminal, the relay outlives a daemon
     /// that is replaced: it connects again and goes on where it stopped, within ``patience``.
     ///
@@ -40,8 +18,8 @@ extension CoveyClient {
     ///   - id: The exec's id.
     ///   - output: Awaited for each piece, so that a slow caller slows the guest.
     /// - Returns: How it ended; nil with `detach`.
-    package func exec(
-        _ name: String, _ program: Program, detach: Bool = false, size: TerminalSize? = nil, id: String = requestID(),
+    package func run(
+        _ name: String, _ program: Program, detach: Bool = false, size: TerminalSize? = nil, id: String = CoveyClient.requestID(),
         source: ExecSource = ExecSource(), output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws -> ExecExit? {
         // What was typed into a terminal and is lost is typed again; a pipe's bytes are not.
@@ -71,8 +49,8 @@ extension CoveyClient {
         let progress = Mutex((isSent: false, isAnswered: false))
         let relay = Relay(source: source, output: output)
         do {
-            return try await once {
-                try await machines.exec(options: streamOptions) { writer in
+            return try await client.once {
+                try await rpc.exec(options: streamOptions) { writer in
                     try await writer.write(first)
                     progress.withLock { $0.isSent = true }
                     if detach { return }
@@ -91,7 +69,7 @@ extension CoveyClient {
         }
     }
 
-    /// Connects to a program that was started before, as ``exec(_:_:detach:size:id:source:output:)``. With `offsets`
+    /// Connects to a program that was started before, as ``run(_:_:detach:size:id:source:output:)``. With `offsets`
     /// and without standard input the relay outlives a daemon that is replaced.
     ///
     /// - Parameters:
@@ -133,8 +111,8 @@ extension CoveyClient {
         message.start = start
         let first = message
         let relay = Relay(source: source, output: output)
-        return try await once {
-            try await machines.attach(options: streamOptions) { writer in
+        return try await client.once {
+            try await rpc.attach(options: streamOptions) { writer in
                 try await writer.write(first)
                 try await relay.feed { input in
                     var message = Covey_V1_AttachRequest()
@@ -148,13 +126,13 @@ extension CoveyClient {
     }
 
     /// The programs that Covey started in a guest.
-    package func execs(_ name: String) async throws -> [ExecRecord] {
+    package func list(_ name: String) async throws -> [ExecRecord] {
         var message = Covey_V1_ListExecsRequest()
         message.tenant = tenant
         message.name = name
         let request = message
-        return try await repeatable {
-            try await machines.listExecs(request, options: options).items.converted { item throws(CoveyError) in
+        return try await client.repeatable {
+            try await rpc.listExecs(request, options: options).items.converted { item throws(CoveyError) in
                 try ExecRecord(item)
             }
         }
@@ -169,7 +147,7 @@ extension CoveyClient {
         if let signal { message.signal = signal }
         let request = message
         // Not repeated by itself: a signal that arrives twice may do something else.
-        _ = try await once { try await machines.signalExec(request, options: options) }
+        _ = try await client.once { try await rpc.signalExec(request, options: options) }
     }
 
     /// Tells `output` of a machine's logs.
@@ -186,13 +164,42 @@ extension CoveyClient {
         if let since { message.since = .init(since) }
         if let tail { message.tail = Int64(tail) }
         let request = message
-        try await once {
-            try await machines.logs(request, options: streamOptions) { response in
+        try await client.once {
+            try await rpc.logs(request, options: streamOptions) { response in
                 for try await chunk in response.messages { try await output(try LogChunk(chunk)) }
             }
         }
     }
 }
+
+/// What a caller gives to a program while it runs.
+package struct ExecSource: Sendable {
+    /// Waits for the next bytes of standard input; nil at its end. Nil where there is none.
+    package var standardInput: (@Sendable () async throws -> [UInt8]?)?
+    /// Sizes and signals.
+    package var control: AsyncStream<ExecInput>
+    /// Takes back bytes of standard input that could not be sent; nil where they are lost.
+    var unsent: (@Sendable ([UInt8]) -> Void)?
+
+    /// Makes a source that takes back what could not be sent.
+    init(
+        standardInput: @escaping @Sendable () async throws -> [UInt8]?, control: AsyncStream<ExecInput>,
+        unsent: @escaping @Sendable ([UInt8]) -> Void
+    ) {
+        self.init(standardInput: standardInput, control: control)
+        self.unsent = unsent
+    }
+
+    /// Makes a source.
+    package init(
+        standardInput: (@Sendable () async throws -> [UInt8]?)? = nil,
+        control: AsyncStream<ExecInput> = AsyncStream { _ in }
+    ) {
+        self.standardInput = standardInput
+        self.control = control
+    }
+}
+
 
 /// Relays one program: what its caller gives until it ends, and what it gives.
 struct Relay: Sendable {
@@ -262,3 +269,4 @@ struct Relay: Sendable {
         return nil
     }
 }
+

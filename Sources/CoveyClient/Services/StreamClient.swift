@@ -4,7 +4,15 @@ internal import CoveySystem
 internal import GRPCCore
 internal import Synchronization
 
-extension CoveyClient {
+extension CoveyClient { package var streams: StreamClient { StreamClient(client: self) } }
+
+/// Byte streams to VMs: consoles, SSH, files and ports.
+package struct StreamClient: ServiceClient {
+    let client: CoveyClient
+    var consoles: Covey_V1_Consoles.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+    var shells: Covey_V1_Shells.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+    var rpc: Covey_V1_Streams.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+
     /// A file or folder of a machine as a tar archive, piece by piece. `output` is awaited.
     package func pack(
         _ name: String, _ wish: PackWish, output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
@@ -17,8 +25,8 @@ extension CoveyClient {
         message.followLink = wish.followsLink
         message.exact = wish.isExact
         let request = message
-        try await once {
-            try await streams.pack(request, options: streamOptions) { response in
+        try await client.once {
+            try await rpc.pack(request, options: streamOptions) { response in
                 for try await piece in response.messages {
                     switch piece.response {
                     case .data(let data): try await output(.bytes([UInt8](data)))
@@ -46,8 +54,8 @@ extension CoveyClient {
         let first = message
         let feed = Feed()
         try await feed.telling {
-            try await once {
-                try await streams.unpack(options: streamOptions) { writer in
+            try await client.once {
+                try await rpc.unpack(options: streamOptions) { writer in
                     try await feed.run {
                         try await writer.write(first)
                         while let bytes = try await input() {
@@ -80,8 +88,8 @@ extension CoveyClient {
         let first = message
         let feed = Feed()
         try await feed.telling {
-            try await once {
-                try await streams.dial(options: streamOptions) { writer in
+            try await client.once {
+                try await rpc.dial(options: streamOptions) { writer in
                     try await feed.run {
                         try await writer.write(first)
                         while let bytes = try await input() {
@@ -100,6 +108,89 @@ extension CoveyClient {
                         }
                     }
                 }
+            }
+        }
+    }
+
+    /// Connects to a machine's serial console until the machine has ended.
+    ///
+    /// - Parameters:
+    ///   - recent: At most so many of the newest bytes of what is kept; nil is the daemon's choice.
+    ///   - who: Who the caller is, for others that want to write.
+    ///   - input: Bytes for the console.
+    ///   - output: Awaited for each piece.
+    package func console(
+        _ name: String, readOnly: Bool = false, take: Bool = false, recent: Int64? = nil, who: String,
+        input: AsyncStream<[UInt8]>, output: @escaping @Sendable (ConsoleOutput) async throws -> Void
+    ) async throws {
+        var start = Covey_V1_ConsoleStart()
+        start.tenant = tenant
+        start.name = name
+        start.readOnly = readOnly
+        start.take = take
+        start.who = who
+        if let recent { start.recent = recent }
+        var message = Covey_V1_ConsoleRequest()
+        message.start = start
+        let first = message
+        let (over, end) = AsyncStream<Void>.makeStream()
+        try await client.once {
+            try await consoles.open(options: streamOptions) { writer in
+                try await writer.write(first)
+                try await withThrowingTaskGroup(of: Bool.self) { group in
+                    group.addTask {
+                        for await bytes in input {
+                            try await writer.write(Covey_V1_ConsoleRequest(input: bytes))
+                        }
+                        return false
+                    }
+                    group.addTask {
+                        for await _ in over {}
+                        return true
+                    }
+                    do {
+                        while let ended = try await group.next() { if ended { break } }
+                    } catch is RPCError {
+                        // The call has ended; its response says how.
+                    } catch is CancellationError {
+                        // The same: whoever cancelled knows.
+                    }
+                    group.cancelAll()
+                }
+            } onResponse: { response in
+                defer { end.finish() }
+                for try await message in response.messages { try await output(try ConsoleOutput(message)) }
+            }
+        }
+    }
+
+    /// Runs an ssh server in a guest for one connection: `source` is what the client says, and standard output what the
+    /// server does. It ends with this call.
+    ///
+    /// - Returns: How the server ended.
+    package func shell(
+        _ name: String, _ access: ShellAccess, source: ExecSource,
+        output: @escaping @Sendable (ExecOutput) async throws -> Void
+    ) async throws -> ExecExit? {
+        var start = Covey_V1_ShellStart()
+        start.tenant = tenant
+        start.name = name
+        start.user = access.user
+        start.publicKeys = access.keys
+        var message = Covey_V1_OpenShellRequest()
+        message.start = start
+        let first = message
+        let relay = Relay(source: source, output: output)
+        return try await client.once {
+            try await shells.open(options: streamOptions) { writer in
+                try await writer.write(first)
+                try await relay.feed { input in
+                    var message = Covey_V1_OpenShellRequest()
+                    message.input = Covey_V1_ExecInput(input)
+                    try await writer.write(message)
+                }
+            } onResponse: { response in
+                try await relay.receive(response, endless: true)
             }
         }
     }
@@ -146,3 +237,4 @@ private final class Feed: Sendable {
         if let failure = failure.withLock({ $0 }) { throw failure }
     }
 }
+

@@ -1,15 +1,14 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
-internal import GRPCNIOTransportHTTP2Posix
 internal import SwiftProtobuf
 
 /// The services `Auth`, `Tokens` and `Roles`.
 package struct AccessClient: Sendable {
     let client: CoveyClient
-    private var auth: Covey_V1_Auth.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
-    private var tokens: Covey_V1_Tokens.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
-    private var roles: Covey_V1_Roles.Client<CoveyClient.Transport> { .init(wrapping: client.grpc) }
+    private var auth: Covey_V1_Auth.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+    private var tokens: Covey_V1_Tokens.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+    private var roles: Covey_V1_Roles.Client<DaemonTransport> { .init(wrapping: client.grpc) }
 
     /// Finds out, in one attempt, whether a node serves this caller.
     func probe(within limit: Duration) async throws -> CallerIdentity {

@@ -5,32 +5,9 @@ internal import NIOCore
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// A gRPC transport whose calls come from HTTP requests, so that they pass the same interceptors as any other.
-final class HTTPTransport: ServerTransport {
-    typealias Bytes = [UInt8]
-    private typealias Handler = @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void
-
-    private let handler = Mutex<Handler?>(nil)
-    private let (started, stopped) = (Latch(), Latch())
-
-    func listen(streamHandler: @escaping @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void) async {
-        handler.withLock { $0 = streamHandler }
-        started.raise()
-        await stopped.wait()
-    }
-
-    func beginGracefulShutdown() { stopped.raise() }
-
-    func waitUntilStarted() async { await started.wait() }
-
-    fileprivate func handle(_ stream: RPCStream<Inbound, Outbound>, _ context: ServerContext) async {
-        await handler.withLock { $0 }?(stream, context)
-    }
-}
-
 /// Calls RPCs for the sender of an HTTP request.
 struct HTTPCaller: Sendable {
-    let transport: HTTPTransport
+    let transport: DirectTransport
     let exchange: HTTPExchange
     /// The value of an `Authorization` header.
     let authorization: String?

@@ -1,6 +1,63 @@
 internal import CoveyModel
 internal import Synchronization
 
+extension ExecClient {
+    /// Relays a program by a call, and where the daemon goes away by further ones.
+    func outliving(
+        _ relayed: Relayed, _ source: ExecSource, _ name: String, exec: String, size: TerminalSize?,
+        recent: Int64?,
+        _ first:
+            @Sendable (ExecSource, @escaping @Sendable (ExecOutput) async throws -> Void) async throws -> ExecExit?
+    ) async throws -> ExecExit? {
+        let control = ControlRelay()
+        async let _: Void = control.carry(source.control)
+        let typed = source.standardInput.map { read in Typed(read) }
+        func next() -> ExecSource {
+            guard let typed else { return ExecSource(control: control.subscribe()) }
+            return ExecSource(
+                standardInput: { try await typed.next() }, control: control.subscribe(), unsent: typed.putBack)
+        }
+        do {
+            return try await first(next()) { piece in
+                control.attach()
+                try await relayed.take(piece)
+            }
+        } catch let lost as CoveyError where lost.code == .unavailable && relayed.hasBegun {
+            return try await resume(relayed, control, next, name, exec: exec, size: size, recent: recent, after: lost)
+        }
+    }
+
+    private func resume(
+        _ relayed: Relayed, _ control: ControlRelay, _ source: () -> ExecSource, _ name: String, exec: String,
+        size: TerminalSize?,
+        recent: Int64?, after lost: CoveyError
+    ) async throws -> ExecExit? {
+        var end = ContinuousClock.now + CoveyClient.patience
+        while ContinuousClock.now < end {
+            control.detach()
+            // No event tells that a daemon is back.
+            try await Task.sleep(for: .milliseconds(200))
+            guard client.endpoint.flatMap(CoveyClient.unreachable) == nil else { continue }
+            let before = relayed.offsets
+            do {
+                return try await attachOnce(
+                    name, exec: exec, offsets: recent == nil ? before : nil, recent: recent, size: size,
+                    source: source()
+                ) { piece in
+                    control.attach()
+                    try await relayed.take(piece)
+                }
+            } catch let error as CoveyError where error.code == .unavailable {
+                if relayed.offsets != before { end = ContinuousClock.now + CoveyClient.patience }
+            }
+        }
+        throw CoveyError(
+            .unavailable,
+            "lost the connection to the daemon and could not reconnect within \(CoveyClient.patience.text)",
+            remedy: "the process keeps running; reattach with: covey attach \(name)/\(exec)", cause: lost)
+    }
+}
+
 /// What of a program's output its caller has.
 final class Relayed: Sendable {
     private struct State {
@@ -108,62 +165,3 @@ private final class Typed: Sendable {
     @Sendable func putBack(_ bytes: [UInt8]) { unsent.withLock { $0 += bytes } }
 }
 
-extension CoveyClient {
-    /// How long a relay waits for a daemon that has gone to come back.
-    package static let patience = Duration.seconds(20)
-
-    /// Relays a program by a call, and where the daemon goes away by further ones.
-    func outliving(
-        _ relayed: Relayed, _ source: ExecSource, _ name: String, exec: String, size: TerminalSize?,
-        recent: Int64?,
-        _ first:
-            @Sendable (ExecSource, @escaping @Sendable (ExecOutput) async throws -> Void) async throws -> ExecExit?
-    ) async throws -> ExecExit? {
-        let control = ControlRelay()
-        async let _: Void = control.carry(source.control)
-        let typed = source.standardInput.map { read in Typed(read) }
-        func next() -> ExecSource {
-            guard let typed else { return ExecSource(control: control.subscribe()) }
-            return ExecSource(
-                standardInput: { try await typed.next() }, control: control.subscribe(), unsent: typed.putBack)
-        }
-        do {
-            return try await first(next()) { piece in
-                control.attach()
-                try await relayed.take(piece)
-            }
-        } catch let lost as CoveyError where lost.code == .unavailable && relayed.hasBegun {
-            return try await resume(relayed, control, next, name, exec: exec, size: size, recent: recent, after: lost)
-        }
-    }
-
-    private func resume(
-        _ relayed: Relayed, _ control: ControlRelay, _ source: () -> ExecSource, _ name: String, exec: String,
-        size: TerminalSize?,
-        recent: Int64?, after lost: CoveyError
-    ) async throws -> ExecExit? {
-        var end = ContinuousClock.now + CoveyClient.patience
-        while ContinuousClock.now < end {
-            control.detach()
-            // No event tells that a daemon is back.
-            try await Task.sleep(for: .milliseconds(200))
-            guard CoveyClient.unreachable(endpoint) == nil else { continue }
-            let before = relayed.offsets
-            do {
-                return try await attachOnce(
-                    name, exec: exec, offsets: recent == nil ? before : nil, recent: recent, size: size,
-                    source: source()
-                ) { piece in
-                    control.attach()
-                    try await relayed.take(piece)
-                }
-            } catch let error as CoveyError where error.code == .unavailable {
-                if relayed.offsets != before { end = ContinuousClock.now + CoveyClient.patience }
-            }
-        }
-        throw CoveyError(
-            .unavailable,
-            "lost the connection to the daemon and could not reconnect within \(CoveyClient.patience.text)",
-            remedy: "the process keeps running; reattach with: covey attach \(name)/\(exec)", cause: lost)
-    }
-}
