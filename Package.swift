@@ -100,7 +100,8 @@ let base: [Target] = [
 let contracts: [Target] = [
     module("CoveyGuestProtocol", ["CoveyModel"]),
     module("CoveyGuardProtocol", ["CoveyValues"]),
-    module("CoveyStore", ["CoveyModel", crypto]),
+    module("CoveyStore", ["CoveyModel"]),
+    module("CoveyRepositories", ["CoveyModel", "CoveyStore", crypto]),
     module("CoveyScheduler", ["CoveyModel"]),
     module("CoveySupervisor", ["CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyVMM", ["CoveySupervisor", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -147,10 +148,10 @@ let behaviour: [Target] = [
     module(
         "CoveyNode",
         [
-            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
+            "CoveyRepositories", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
             "CoveyTelemetry", "CoveyModel", "CoveySystem", crypto, logging,
         ]),
-    module("CoveyControl", ["CoveyScheduler", "CoveyStore", "CoveyTelemetry", "CoveyModel", logging]),
+    module("CoveyControl", ["CoveyScheduler", "CoveyRepositories", "CoveyTelemetry", "CoveyModel", logging]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
     module("CoveyGuard", ["CoveyGuardProtocol", "CoveyValues", "CoveySystem", "CCovey"]),
     module("CoveyGuest", ["CoveyGuestProtocol", "CoveyArchive", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -173,21 +174,41 @@ let surfaces: [Target] = [
             "CoveyPKI", argumentParser, crypto, subprocess,
         ]),
     module(
+        "CoveyHTTP",
+        [
+            "CoveyAPI", "CoveyModel", "CoveySystem", crypto, grpcCore, hummingbird, hummingbirdTLS, logging, nioCore,
+            nioHTTP1, nioPosix, nioSSL, nioWebSocket,
+        ]),
+    module(
         "CoveyServer",
         [
-            "CoveyAPI", "CoveyStore", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem", grpcCore,
+            "CoveyHTTP", "CoveyAPI", "CoveyRepositories", "CoveyScheduler", "CoveyNetwork", "CoveyModel", "CoveySystem",
+            grpcCore,
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
-            "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", hummingbird, hummingbirdTLS, nioHTTP1, nioWebSocket,
+            "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", nioWebSocket,
             "CoveyArchive", "CDescriptors", "CResources",
         ]),
 ]
 
 let assembly: [Target] = [
     module(
+        "CoveyCluster",
+        [
+            "CoveyEtcdStore", "CoveyGuardClient", "CoveyHostNetwork", "CoveyModel", "CoveyNode", "CoveyPKI",
+            "CoveyRepositories", "CoveySQLiteStore", "CoveyServer", "CoveySystem", "CoveyTelemetry", logging,
+        ]),
+    module(
+        "CoveyGateway",
+        [
+            "CoveyGuestProtocol", "CoveyModel", "CoveyNetwork", "CoveyNode", "CoveyRegistry", "CoveyRepositories",
+            "CoveyServer", "CoveyStorage", "CoveySystem", logging,
+        ]),
+    module(
         "CoveyDaemon",
         [
-            "CoveyServer", "CoveyNode", "CoveyStore", "CoveySQLiteStore", "CoveyEtcdStore", "CoveyVMM", "CoveyQEMU",
+            "CoveyCluster", "CoveyGateway", "CoveyServer", "CoveyNode", "CoveyRepositories", "CoveySQLiteStore",
+            "CoveyEtcdStore", "CoveyVMM", "CoveyQEMU",
             "CoveyCloudHypervisor", "CoveyStorage", "CoveyArtifacts", "CoveyRootDisks", "CoveyRegistry",
             "CoveyCatalogs",
             "CoveyGuestChannel",
@@ -195,7 +216,7 @@ let assembly: [Target] = [
             "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
             "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
-        ])
+        ]),
 ]
 
 // COVEY_COMMIT names the commit of a source archive, which has no git history.
@@ -208,7 +229,8 @@ let executables: [Target] = [
     .executableTarget(
         name: "covey",
         dependencies: [
-            "CBuild", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon", "CoveyDoctor", "CoveyModel",
+            "CoveyCluster", "CBuild", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon", "CoveyDoctor",
+            "CoveyModel",
             "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
@@ -228,7 +250,8 @@ let beside: [Target] = [
     module(
         "CoveyTesting",
         [
-            "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel", "CoveySystem",
+            "CoveyRepositories", "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol",
+            "CoveyModel", "CoveySystem",
         ]),
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
@@ -236,23 +259,25 @@ let beside: [Target] = [
     tests(
         "CoveyHistoryTests",
         [
-            "CoveyHistories", "CoveyArtifacts", "CoveyCLI", "CoveyControl", "CoveyDaemon", "CoveyGuardProtocol",
+            "CoveyCluster", "CoveyGateway", "CoveyHistories", "CoveyArtifacts", "CoveyCLI", "CoveyControl",
+            "CoveyDaemon", "CoveyGuardProtocol",
             "CoveyModel", "CoveyNode", "CoveyPKI", "CoveyRegistry", "CoveyRootDisks", "CoveyServer", "CoveyStorage",
-            "CoveyStore", "CoveySystem", "CoveyTesting", "CoveyVMM", "CCovey", logging, subprocess,
+            "CoveyRepositories", "CoveySystem", "CoveyTesting", "CoveyVMM", "CCovey", logging, subprocess,
         ]),
     tests("CoveyModelTests", ["CoveyModel", "CoveyTesting"]),
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
     tests("CoveySharesTests", ["CoveyShares", "CoveyVMM", "CoveyModel", "CoveySystem"]),
     tests("CoveyArchiveTests", ["CoveyArchive", "CoveySystem", "CoveyModel", "CoveyTesting", subprocess]),
-    tests("CoveyStoreTests", ["CoveyStore", "CoveyTesting", "CoveyModel"]),
+    tests("CoveyStoreTests", ["CoveyRepositories", "CoveyStore", "CoveyTesting", "CoveyModel"]),
     tests(
         "CoveySQLiteStoreTests",
-        ["CoveySQLiteStore", "CoveyStore", "CoveyTesting", "CoveyModel", grdb, subprocess]),
+        ["CoveyRepositories", "CoveySQLiteStore", "CoveyStore", "CoveyTesting", "CoveyModel", grdb, subprocess]),
     tests(
         "CoveyEtcdStoreTests",
         [
-            "CoveyDaemon", "CoveyEtcdStore", "CoveyStore", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM",
+            "CoveyCluster", "CoveyRepositories", "CoveyDaemon", "CoveyEtcdStore", "CoveyStore", "CoveyTesting",
+            "CoveyModel", "CoveySystem", "CoveyVMM",
             asn1, crypto, logging, subprocess, x509,
         ]),
     tests(
@@ -296,7 +321,7 @@ let beside: [Target] = [
     tests(
         "CoveyControlTests",
         [
-            "CoveyControl", "CoveyScheduler", "CoveyStore", "CoveyModel", "CoveyTesting", "CoveyNode",
+            "CoveyControl", "CoveyScheduler", "CoveyRepositories", "CoveyModel", "CoveyTesting", "CoveyNode",
             "CoveyGuardProtocol", logging,
         ]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
@@ -306,13 +331,15 @@ let beside: [Target] = [
     tests(
         "CoveyNodeTests",
         [
-            "CoveyNode", "CoveyStore", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyModel",
+            "CoveyNode", "CoveyRepositories", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol",
+            "CoveyModel",
             "CoveyControl", "CoveySystem", "CoveyTesting", logging,
         ]),
     tests(
         "CoveyServerTests",
         [
-            "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyStore", "CoveyNetwork", "CoveyModel", "CoveySystem",
+            "CoveyHTTP", "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyRepositories", "CoveyNetwork", "CoveyModel",
+            "CoveySystem",
             "CoveyTesting", "CoveyPKI", grpcCore, grpcInProcess, grpcPosix, grpcProtobuf, protobuf, logging,
             "CoveyNode", "CoveyControl", subprocess,
         ]),
@@ -335,7 +362,7 @@ let benchmarks: [Target] = [
         name: "covey-bench",
         dependencies: [
             "CoveyClient", "CoveyDNS", "CoveyNetwork", "CoveyNode", "CoveySQLiteStore", "CoveyEtcdStore",
-            "CoveyStore", "CoveyControl", "CoveyScheduler", "CoveyHostNetwork",
+            "CoveyRepositories", "CoveyControl", "CoveyScheduler", "CoveyHostNetwork",
             "CoveyTesting", "CoveyAPI", "CoveyModel", "CoveySystem", grdb, grpcCore, grpcPosix, logging, protobuf,
             grpcProtobuf, asyncHTTPClient, nioCore, nioHTTP1, nioSSL,
         ], path: "Benchmarks/covey-bench", swiftSettings: common)

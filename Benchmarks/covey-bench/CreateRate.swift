@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import CoveyNode
+internal import CoveyRepositories
 internal import CoveySQLiteStore
-internal import CoveyStore
 internal import CoveySystem
 internal import Foundation
 internal import GRDB

@@ -1,6 +1,6 @@
 internal import CoveyControl
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTesting
 internal import Foundation
 internal import Logging

@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyNode
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTesting
 internal import Logging
 

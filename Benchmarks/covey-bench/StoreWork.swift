@@ -1,7 +1,7 @@
 internal import CoveyEtcdStore
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveySQLiteStore
-internal import CoveyStore
 internal import CoveySystem
 internal import Foundation
 

@@ -1,8 +1,8 @@
 internal import CoveyControl
 internal import CoveyModel
 internal import CoveyNode
+internal import CoveyRepositories
 internal import CoveySQLiteStore
-internal import CoveyStore
 internal import CoveySystem
 internal import CoveyTesting
 internal import Foundation

@@ -1,5 +1,5 @@
 package import CoveyModel
-package import CoveyStore
+package import CoveyRepositories
 package import Logging
 
 /// Runs the controllers that a store needs once, whatever the number of its nodes.

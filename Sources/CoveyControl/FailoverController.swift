@@ -1,6 +1,6 @@
 package import CoveyModel
+package import CoveyRepositories
 internal import CoveyScheduler
-package import CoveyStore
 internal import CoveyTelemetry
 package import Logging
 

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyScheduler
-internal import CoveyStore
 
 /// What the VMs of fenced nodes ask of the other nodes.
 struct FailoverDemands {

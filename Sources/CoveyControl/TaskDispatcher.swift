@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyScheduler
-internal import CoveyStore
 internal import CoveyTelemetry
 internal import Logging
 

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Does for VMs without a node what a node agent does for the others: it deletes them and finishes their operations.
 struct UnboundMachines {

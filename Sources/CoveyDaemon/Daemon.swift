@@ -1,22 +1,25 @@
 internal import CoveyArtifacts
 internal import CoveyCatalogs
 internal import CoveyCloudHypervisor
+internal import CoveyCluster
 internal import CoveyControl
 internal import CoveyDoctor
 internal import CoveyEtcdStore
 internal import CoveyFirecracker
+internal import CoveyGateway
 internal import CoveyGuardClient
 internal import CoveyGuestChannel
 internal import CoveyGuestProtocol
 package import CoveyModel
+internal import CoveyNetwork
 internal import CoveyNode
 internal import CoveyOIDC
 internal import CoveyQEMU
 internal import CoveyRegistry
+internal import CoveyRepositories
 internal import CoveyRootDisks
 internal import CoveyServer
 internal import CoveyShares
-internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import FoundationEssentials
@@ -73,7 +76,7 @@ package struct Daemon: Sendable {
         let lock = try await RootLock(paths.state)
         defer { lock.release() }
         let membership = try await MembershipTransition(
-            settings: settings, instance: identity.instance, faults: FaultSwitch.points(logger), pool: pool,
+            settings: settings.cluster, instance: identity.instance, faults: FaultSwitch.points(logger), pool: pool,
             logger: logger
         ).finish()
         var effective = self
@@ -98,7 +101,7 @@ package struct Daemon: Sendable {
             workerStore != nil
             ? nil
             : try await OwnMember.start(
-                settings, instance: identity.instance, guardedBy: launcher, faults: FaultSwitch.points(logger),
+                settings.cluster, instance: identity.instance, guardedBy: launcher, faults: FaultSwitch.points(logger),
                 pool: pool)
         let contact = VoterContact(
             node: identity.node, files: ClusterFiles(state: paths.state), pool: pool, logger: logger)
@@ -111,7 +114,7 @@ package struct Daemon: Sendable {
         let repositories = try await Repositories.open(telemetry.measured(state.store), ids: ids, now: now)
         let cluster = try await pool.run { [settings, logger] in
             try LocalClusterHost(
-                membership, node: identity.node, settings: settings, repositories: repositories,
+                membership, node: identity.node, settings: settings.cluster, repositories: repositories,
                 faults: FaultSwitch.points(logger), pool: pool)
         }
         do {

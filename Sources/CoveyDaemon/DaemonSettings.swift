@@ -1,3 +1,4 @@
+package import CoveyCluster
 package import CoveyModel
 package import CoveyNode
 package import CoveyRegistry
@@ -70,4 +71,6 @@ package struct DaemonSettings: Sendable {
         node = NodeSettings()
         registries = RegistrySettings()
     }
+
+    var cluster: ClusterSettings { ClusterSettings(paths: paths, store: store, etcd: etcd, remote: remote) }
 }

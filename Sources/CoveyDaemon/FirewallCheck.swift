@@ -1,3 +1,4 @@
+internal import CoveyCluster
 internal import CoveyHostNetwork
 internal import CoveyModel
 internal import CoveySystem

@@ -1,4 +1,5 @@
 internal import CoveyCloudHypervisor
+internal import CoveyCluster
 internal import CoveyDoctor
 internal import CoveyEtcdStore
 internal import CoveyFirecracker
@@ -7,8 +8,8 @@ internal import CoveyHostNetwork
 package import CoveyModel
 internal import CoveyNetwork
 internal import CoveyQEMU
+internal import CoveyRepositories
 internal import CoveySQLiteStore
-internal import CoveyStore
 internal import CoveySystem
 internal import Glibc
 

@@ -1,4 +1,4 @@
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTelemetry
 
 /// A store whose reads, transactions and lease renewals are timed.

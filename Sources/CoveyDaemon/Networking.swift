@@ -1,9 +1,10 @@
+internal import CoveyCluster
 internal import CoveyDNS
 internal import CoveyHostNetwork
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyNode
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

@@ -1,3 +1,4 @@
+internal import CoveyCluster
 internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyNetwork

@@ -1,7 +1,8 @@
+internal import CoveyCluster
 internal import CoveyModel
 internal import CoveyOTLP
+internal import CoveyRepositories
 internal import CoveyServer
-internal import CoveyStore
 internal import CoveyTelemetry
 internal import FoundationEssentials
 internal import Logging

@@ -1,7 +1,8 @@
-internal import CoveyAPI
+package import CoveyAPI
+internal import CoveyHTTP
 package import CoveyModel
+package import CoveyRepositories
 package import CoveyStorage
-package import CoveyStore
 package import CoveySystem
 package import CoveyTelemetry
 package import GRPCCore
@@ -187,7 +188,7 @@ package final class APIServer: Sendable {
                 context, transport: transport, monitoring: context.settings.remote.http == nil ? nil : monitoring)
             async let _ = server.serve()
             await transport.waitUntilStarted()
-            try await HTTPListener(certificate: makeCertificate(), limits: limits, respond: site.respond)
+            try await HTTPListener(certificate: makeCertificate().current, limits: limits, respond: site.respond)
                 .serve(at: address, onListening: onListening)
         }
     }

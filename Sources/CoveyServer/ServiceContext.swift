@@ -1,5 +1,5 @@
 package import CoveyModel
-package import CoveyStore
+package import CoveyRepositories
 internal import CoveySystem
 internal import Synchronization
 

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import CoveyCluster
 internal import CoveyConfiguration
 internal import CoveyDaemon
 internal import CoveyModel

@@ -1,4 +1,5 @@
 internal import CoveyCLI
+internal import CoveyCluster
 internal import CoveyConfiguration
 internal import CoveyDaemon
 internal import CoveyDoctor

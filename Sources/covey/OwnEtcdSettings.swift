@@ -1,3 +1,4 @@
+internal import CoveyCluster
 internal import CoveyConfiguration
 internal import CoveyDaemon
 

@@ -1,6 +1,6 @@
 import CoveyControl
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveyTesting
 import Logging
 import Testing

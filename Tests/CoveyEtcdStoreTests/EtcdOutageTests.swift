@@ -1,6 +1,7 @@
+import CoveyCluster
 internal import CoveyEtcdStore
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyTesting
 internal import Glibc

@@ -1,13 +1,15 @@
 import CoveyArtifacts
+import CoveyCluster
 import CoveyControl
 import CoveyDaemon
+import CoveyGateway
 import CoveyModel
 import CoveyNode
 import CoveyRegistry
+import CoveyRepositories
 import CoveyRootDisks
 import CoveyServer
 import CoveyStorage
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import Logging

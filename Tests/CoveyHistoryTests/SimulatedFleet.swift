@@ -1,10 +1,11 @@
 import CCovey
 import CoveyCLI
+import CoveyCluster
 import CoveyDaemon
 import CoveyHistories
 import CoveyModel
 import CoveyPKI
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

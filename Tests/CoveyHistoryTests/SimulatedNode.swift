@@ -1,9 +1,10 @@
+import CoveyCluster
 import CoveyDaemon
 import CoveyGuardProtocol
 import CoveyModel
 import CoveyPKI
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

@@ -1,6 +1,6 @@
 import CoveyControl
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import Logging

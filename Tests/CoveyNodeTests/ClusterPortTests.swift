@@ -1,6 +1,6 @@
 import CoveyModel
 import CoveyNetwork
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import Synchronization

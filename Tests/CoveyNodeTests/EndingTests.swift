@@ -1,7 +1,7 @@
 import CoveyControl
 import CoveyGuestProtocol
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

@@ -1,7 +1,7 @@
 import CoveyModel
 import CoveyNetwork
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import CoveyTesting
 import Synchronization
 import Testing

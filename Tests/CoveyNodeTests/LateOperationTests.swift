@@ -1,6 +1,6 @@
 import CoveyModel
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import Testing
 
 @Suite("Operations that come late", .timeLimit(.minutes(10))) struct LateOperationTests {

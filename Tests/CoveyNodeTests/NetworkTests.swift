@@ -2,7 +2,7 @@ import CoveyGuestProtocol
 import CoveyModel
 import CoveyNetwork
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import Synchronization

@@ -1,6 +1,6 @@
 import CoveyModel
+import CoveyRepositories
 import CoveyStorage
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import Testing

@@ -1,7 +1,7 @@
 import CoveyGuestProtocol
 import CoveyModel
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import CoveyTesting
 import CoveyVMM
 import Testing

@@ -1,5 +1,5 @@
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

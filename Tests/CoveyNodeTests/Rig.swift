@@ -1,7 +1,7 @@
 import CoveyGuestProtocol
 import CoveyModel
+import CoveyRepositories
 import CoveyStorage
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

@@ -1,6 +1,6 @@
 import CoveyModel
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

@@ -1,6 +1,6 @@
 import CoveyGuestProtocol
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import CoveyVMM

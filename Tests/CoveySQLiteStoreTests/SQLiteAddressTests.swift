@@ -1,5 +1,5 @@
+internal import CoveyRepositories
 internal import CoveySQLiteStore
-internal import CoveyStore
 internal import CoveyTesting
 internal import Testing
 

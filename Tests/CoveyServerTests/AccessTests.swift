@@ -2,8 +2,8 @@ import CoreFoundation
 import CoveyAPI
 import CoveyClient
 import CoveyModel
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import CoveySystem
 import Glibc
 import Synchronization

@@ -1,8 +1,8 @@
 import CoveyAPI
 import CoveyClient
 import CoveyModel
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import Synchronization
 import Testing
 

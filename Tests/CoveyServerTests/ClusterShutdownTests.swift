@@ -1,7 +1,7 @@
 import CoveyControl
 import CoveyModel
 import CoveyPKI
-import CoveyStore
+import CoveyRepositories
 import CoveyTesting
 import FoundationEssentials
 import Logging

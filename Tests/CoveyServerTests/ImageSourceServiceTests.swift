@@ -1,7 +1,7 @@
 import CoveyClient
 import CoveyModel
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import Synchronization
 import Testing
 

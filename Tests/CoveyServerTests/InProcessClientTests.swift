@@ -1,8 +1,8 @@
 import CoveyAPI
 import CoveyClient
 import CoveyModel
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct InProcessClientTests {
@@ -10,7 +10,7 @@ import Testing
     func identity() async throws {
         try await TestServer.with { test in
             _ = try await test.addMachine("web")
-            let token = try await test.call(tenant: "team") {
+            let token = try await test.call("team") {
                 try await $0.access.createToken("ci", role: "viewer", ttl: nil).secret
             }
             try await test.server.withInProcessAPI { api in

@@ -2,8 +2,8 @@ import CoveyAPI
 import CoveyClient
 import CoveyModel
 import CoveyNetwork
+import CoveyRepositories
 import CoveyServer
-import CoveyStore
 import Synchronization
 import Testing
 

@@ -1,7 +1,7 @@
 import CoveyClient
 import CoveyModel
 import CoveyNetwork
-import CoveyStore
+import CoveyRepositories
 import Synchronization
 import Testing
 

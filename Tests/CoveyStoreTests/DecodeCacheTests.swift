@@ -1,6 +1,7 @@
 import CoveyModel
 import Testing
 
+@testable import CoveyRepositories
 @testable import CoveyStore
 
 @Suite struct DecodeCacheTests {

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Testing
 
 @Suite("Forking machines", .timeLimit(.minutes(1)))

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Testing
 
 @Suite("What needs images", .timeLimit(.minutes(1)))

@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import Testing
 
-@testable internal import CoveyStore
+@testable internal import CoveyRepositories
 
 @Suite("Keys", .timeLimit(.minutes(10)))
 struct KeySpaceTests {
@@ -74,12 +74,6 @@ struct KeySpaceTests {
             (KeySpace.allEvents, "event/"),
             (KeySpace.events(.standard), "event/default/"),
             (KeySpace.event("team", EventID(high: 0, low: 1)), "event/team/\(zeros)1"),
-            (KeySpace.election("a/b"), "election/a%2Fb"),
-            (KeySpace.openWork("jobs"), "queue/jobs/open/"),
-            (KeySpace.work("jobs", "1"), "queue/jobs/open/item/1"),
-            (KeySpace.claims("jobs"), "queue/jobs/open/claim/"),
-            (KeySpace.claim("jobs", "1"), "queue/jobs/open/claim/1"),
-            (KeySpace.finishedWork("jobs", "1"), "queue/jobs/done/1"),
         ]
         for (key, text) in table { #expect(key.text == text) }
     }

@@ -2,7 +2,7 @@ internal import CoveyModel
 internal import CoveyTesting
 internal import Testing
 
-@testable internal import CoveyStore
+@testable internal import CoveyRepositories
 
 @Suite("Nodes of one store", .timeLimit(.minutes(10)))
 struct NodesTests {

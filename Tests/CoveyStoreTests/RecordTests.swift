@@ -1,7 +1,7 @@
 internal import CoveyModel
 internal import Testing
 
-@testable internal import CoveyStore
+@testable internal import CoveyRepositories
 
 @Suite("Records", .timeLimit(.minutes(10)))
 struct RecordTests {

@@ -1,8 +1,8 @@
 package import CoveyGuestProtocol
 package import CoveyModel
 package import CoveyNetwork
+package import CoveyRepositories
 package import CoveyStorage
-package import CoveyStore
 package import CoveySystem
 package import CoveyVMM
 package import Logging

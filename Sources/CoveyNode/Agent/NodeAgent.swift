@@ -1,6 +1,6 @@
 package import CoveyModel
+package import CoveyRepositories
 package import CoveyStorage
-package import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

@@ -1,5 +1,5 @@
 package import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 package import CoveySystem
 package import Logging
 internal import Synchronization

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// A node's access to VM records. It can write only through a ``MachineWriter``.
 struct NodeMachines: Sendable {

@@ -1,4 +1,4 @@
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Builds the node-wide components from the host's adapters. Only assembly code reads it.
 final class NodeServices: Sendable {

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import Logging
 
 /// When restarts do not help, moves an HA VM to another node once, and reports a VM that is no longer restarted.

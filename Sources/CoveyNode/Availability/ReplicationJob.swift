@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

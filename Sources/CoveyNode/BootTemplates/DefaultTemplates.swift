@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveyVMM
 
 /// Has the boot template of a VM without options built before the first such VM starts.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-package import CoveyStore
+package import CoveyRepositories
 
 extension Images {
     /// The tokens of the registry credentials that unfinished pulls need.

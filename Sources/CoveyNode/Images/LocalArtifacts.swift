@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import Logging
 
 /// The image and kernel of a VM, on this node.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Fetches an image or kernel from its source again when the cluster has lost its last copy.
 ///

@@ -1,5 +1,5 @@
 package import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 
 /// The directories where uploads and downloads wait until they become an image, a kernel or a snapshot.

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveySystem
 internal import Logging
 

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveySystem
 
 /// Removes a VM from the host and the store, from any state. Every step is idempotent.

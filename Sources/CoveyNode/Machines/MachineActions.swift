@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Routes each decision of the ``MachinePlanner`` to the part that performs it.
 struct MachineActions {

@@ -1,4 +1,4 @@
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension MachineWorker {
     /// Wires up a worker. This is the only place that knows every hook and job.

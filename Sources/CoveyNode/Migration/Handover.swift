@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Logging
 
 /// Removes the VMM and the files that a live migration has left on its source.

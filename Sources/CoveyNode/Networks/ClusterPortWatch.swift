@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Reads the cluster ports that this node has to forward.
 struct ClusterPortWatch: Sendable {

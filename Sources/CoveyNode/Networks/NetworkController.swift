@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

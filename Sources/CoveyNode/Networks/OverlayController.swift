@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// The other nodes of a cluster, and the interfaces of their VMs.
 struct RemoteNetworks: Equatable, Sendable {

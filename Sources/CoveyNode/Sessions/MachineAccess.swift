@@ -1,7 +1,7 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

@@ -1,6 +1,6 @@
 package import CoveyGuestProtocol
 package import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 
 extension NodeAgent {

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 
 /// Removes deleted snapshots, and incomplete ones that no VM or import is working on.

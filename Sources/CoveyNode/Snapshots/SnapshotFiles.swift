@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveySystem
 
 /// The files of a node's snapshots: a disk on immutable layers and, if the VM was running, its memory.

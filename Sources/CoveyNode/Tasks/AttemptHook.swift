@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Logging
 
 /// Runs the attempt that a VM is assigned to, and then ends the VM. Its ``Deletion`` stores the result.

@@ -1,7 +1,7 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveyVMM
 
 /// Presents volumes and scratch space as VMM disks and guest mounts.

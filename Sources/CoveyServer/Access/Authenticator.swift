@@ -1,6 +1,7 @@
+internal import CoveyHTTP
 package import CoveyModel
 internal import CoveyPKI
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Crypto
 internal import GRPCCore
 internal import Synchronization
@@ -34,7 +35,7 @@ enum Credential: Sendable {
 /// Finds out who is at the other end of a TCP connection.
 package final class Authenticator: Sendable {
     /// What its errors are about. A registry that refuses a password has the same error code.
-    static let subject = ResourceReference("credential", "api")
+    static let subject = Problem.credential
     /// How long a verified JWT is not verified again.
     private static let jwtMemory = Duration.seconds(60)
 

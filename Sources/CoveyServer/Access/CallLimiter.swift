@@ -1,12 +1,6 @@
+internal import CoveyAPI
 internal import CoveyModel
 internal import Synchronization
-
-/// A call that was turned away before it had an effect.
-struct Throttled: Error {
-    let error: CoveyError
-    /// When it is worth repeating; nil if it cannot be repeated as it is.
-    let delay: Duration?
-}
 
 /// Bounds the rate of each caller's calls, its open calls, and the failed logins from each address.
 final class CallLimiter: Sendable {

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// The permissions that a call needs for what its request says, beyond those of its method.
 extension Caller {

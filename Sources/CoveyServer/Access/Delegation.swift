@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// A role that the caller hands out, by a token or a grant.
 struct Delegation {

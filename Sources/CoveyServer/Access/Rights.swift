@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// What a remote caller may do.
 struct Rights: Hashable, Sendable {

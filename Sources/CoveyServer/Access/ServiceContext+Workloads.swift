@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Looks up the workloads that a request names, and enforces that permissions follow effects: a call that changes what
 /// a VM or task runs, or reads its output, needs the ``MachineSpec/hostPermissions`` of its spec.

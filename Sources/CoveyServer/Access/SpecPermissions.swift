@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// A permission that an option of a VM needs.
 struct SpecPermission: Sendable {

@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyPKI
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Exchanges a JWT for an API token. The token has no role of its own, so it loses a grant when its user does.
 struct TokenExchange {

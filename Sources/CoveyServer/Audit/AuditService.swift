@@ -1,6 +1,6 @@
 internal import CoveyAPI
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix

@@ -1,7 +1,7 @@
 internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyPKI
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 package import GRPCCore
 internal import GRPCProtobuf

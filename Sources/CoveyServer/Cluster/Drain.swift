@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 
 /// Moves all that a node holds to other nodes, one thing at a time, so that each decision sees the earlier ones.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// What an operator knows better than the failover controller: that an outage is planned, or that a host is off.
 struct FailoverOverrides {

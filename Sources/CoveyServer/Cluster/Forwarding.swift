@@ -1,6 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTelemetry
 internal import GRPCCore
 

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyScheduler
-internal import CoveyStore
 
 /// Requests the migration of a VM.
 struct Migrations {

@@ -1,7 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import CoveyRepositories
 package import CoveyStorage
-internal import CoveyStore
 internal import CoveySystem
 internal import CoveyTelemetry
 internal import FoundationEssentials

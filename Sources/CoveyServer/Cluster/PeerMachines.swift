@@ -1,7 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
+package import CoveyRepositories
 package import CoveyStorage
-package import CoveyStore
 internal import CoveySystem
 internal import FoundationEssentials
 internal import GRPCCore

@@ -1,6 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
-package import CoveyStore
+package import CoveyRepositories
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 internal import SwiftProtobuf

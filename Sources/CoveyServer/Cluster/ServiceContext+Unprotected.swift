@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension ServiceContext {
     /// A warning for each HA VM that could not fail over. Those that the caller may not read are only counted.

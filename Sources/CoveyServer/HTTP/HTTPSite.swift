@@ -1,4 +1,5 @@
 internal import CoveyAPI
+internal import CoveyHTTP
 internal import CoveyModel
 internal import HTTPTypes
 internal import NIOCore

@@ -1,6 +1,6 @@
 package import CoveyAPI
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 package import GRPCCore
 
 /// `covey.v1.Images`.

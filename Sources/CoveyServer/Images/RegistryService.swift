@@ -1,6 +1,6 @@
 package import CoveyAPI
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Crypto
 internal import FoundationEssentials
 package import GRPCCore

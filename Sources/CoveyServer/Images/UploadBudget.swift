@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// What one upload may write: the rest of its tenant's storage quota.
 struct UploadBudget {

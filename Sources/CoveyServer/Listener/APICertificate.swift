@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyPKI
-internal import CoveyStore
+internal import CoveyRepositories
 internal import FoundationEssentials
 internal import NIOSSL
 

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Finds the image and the kernel that a request means.
 struct MachineResolution: Sendable {

@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyScheduler
-internal import CoveyStore
 internal import CoveySystem
 
 /// Decides whether a new VM is bound to this node at once, or queued for the placement controller.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension ServiceContext {
     /// Refuses disks that exceed the capacity of a node, or of every node (nil), even if it were empty. A node without

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension ServiceContext {
     /// Those of the nodes that send no heartbeats. This node is never one of them.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTelemetry
 
 /// The metrics that are read from the store at a scrape. Every node reports the same, so they outlive any one node.

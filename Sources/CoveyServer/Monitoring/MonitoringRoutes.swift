@@ -1,6 +1,7 @@
 internal import CoveyAPI
+internal import CoveyHTTP
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyTelemetry
 internal import GRPCCore

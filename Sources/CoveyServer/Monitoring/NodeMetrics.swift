@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyPKI
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyTelemetry
 
 /// The metrics of this node and its VMs that are read at a scrape.

@@ -1,7 +1,7 @@
 package import CoveyAPI
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 package import GRPCCore
 
 /// `covey.v1.Networks`.

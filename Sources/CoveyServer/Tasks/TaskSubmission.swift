@@ -1,6 +1,6 @@
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyScheduler
-internal import CoveyStore
 
 /// Turns a request into a task, and refuses one that could never run.
 struct TaskSubmission {

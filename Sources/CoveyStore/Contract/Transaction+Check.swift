@@ -20,7 +20,7 @@ extension Compare {
     }
 
     /// Whether it holds for what stands under its key. A prefix is the store's to look at: false here.
-    func holds(for entry: StoreEntry?) -> Bool {
+    package func holds(for entry: StoreEntry?) -> Bool {
         switch self {
         case .exists: entry != nil
         case .absent: entry == nil

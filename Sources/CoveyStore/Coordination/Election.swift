@@ -43,7 +43,7 @@ package struct Election: Sendable {
         store: any Store, name: String, candidate: String, seconds: Int = 15, clock: StoreClock = StoreClock()
     ) {
         self.store = store
-        key = KeySpace.election(name)
+        key = "election/\(name)"
         self.candidate = candidate
         self.seconds = seconds
         self.clock = clock

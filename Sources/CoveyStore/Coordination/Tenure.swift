@@ -61,7 +61,9 @@ struct Tenure: Sendable {
 
 extension Store {
     /// Waits until something under a prefix changes after a revision, or until a time; a compaction counts as a change.
-    func changed(_ prefix: StoreKey, after revision: Revision, until time: Duration, clock: StoreClock) async throws {
+    package func changed(_ prefix: StoreKey, after revision: Revision, until time: Duration, clock: StoreClock)
+        async throws
+    {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask {
                 // Old servers may lose an event, so nobody waits for one forever.
@@ -74,7 +76,8 @@ extension Store {
     }
 
     /// The same for several prefixes.
-    func changed(_ prefixes: [StoreKey], after revision: Revision, until time: Duration, clock: StoreClock) async throws
+    package func changed(_ prefixes: [StoreKey], after revision: Revision, until time: Duration, clock: StoreClock)
+        async throws
     {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for prefix in prefixes {

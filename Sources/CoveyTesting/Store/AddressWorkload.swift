@@ -1,5 +1,5 @@
 internal import CoveyModel
-package import CoveyStore
+package import CoveyRepositories
 
 /// Machines that come and go on networks, and what has to hold of their addresses and ports at every moment.
 package struct AddressWorkload: Sendable {

@@ -1,6 +1,6 @@
 import CoveyControl
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import Testing
 
 /// Drives a ``ClusterSimulation`` step by step, with the default timeout and an elected leader, at first node 1.

@@ -1,5 +1,5 @@
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 
 extension ClusterSimulation {
     /// Tasks, arrays, dependencies and cancellations under the faults of the random mix.

@@ -1,7 +1,7 @@
 import CoveyControl
 import CoveyModel
+import CoveyRepositories
 import CoveyScheduler
-import CoveyStore
 import CoveyTesting
 import Logging
 

@@ -1,5 +1,5 @@
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct NodeFaultScriptTests {

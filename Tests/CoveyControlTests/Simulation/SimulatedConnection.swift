@@ -1,5 +1,5 @@
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 
 /// The faults of a host and of its link to the store. Each lasts until an instant of ``VirtualTime``.
 final class HostFaults: @unchecked Sendable {

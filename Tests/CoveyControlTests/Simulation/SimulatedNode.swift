@@ -1,7 +1,7 @@
 import CoveyControl
 import CoveyGuardProtocol
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import CoveyTesting
 
 @testable import CoveyNode

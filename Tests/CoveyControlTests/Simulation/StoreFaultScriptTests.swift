@@ -1,5 +1,5 @@
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import Testing
 
 /// What the cluster does about the faults of etcd. `CoveyEtcdStoreTests` shows that etcd fails in these ways.

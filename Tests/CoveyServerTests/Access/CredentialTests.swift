@@ -2,7 +2,7 @@ import CoveyAPI
 import CoveyClient
 import CoveyModel
 import CoveyPKI
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import FoundationEssentials
 import GRPCCore

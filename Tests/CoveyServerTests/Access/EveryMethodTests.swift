@@ -1,6 +1,6 @@
 import CoveyClient
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import GRPCCore
 import GRPCNIOTransportHTTP2Posix
 import HTTPTypes
@@ -9,6 +9,7 @@ import Synchronization
 import Testing
 
 @testable import CoveyAPI
+@testable import CoveyHTTP
 @testable import CoveyServer
 
 /// The methods come from the service descriptors. Who may call which is written down here a second time, by their names.

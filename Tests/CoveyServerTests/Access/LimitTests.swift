@@ -1,7 +1,7 @@
 import CoveyAPI
 import CoveyClient
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import GRPCCore
 import GRPCNIOTransportHTTP2Posix
 import Synchronization

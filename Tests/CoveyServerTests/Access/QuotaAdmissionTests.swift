@@ -1,7 +1,7 @@
 import CoveyClient
 import CoveyModel
+import CoveyRepositories
 import CoveyScheduler
-import CoveyStore
 import Testing
 
 @Suite("Quotas count real bytes, and refuse at once what they could never admit", .timeLimit(.minutes(10)))

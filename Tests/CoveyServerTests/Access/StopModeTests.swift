@@ -1,6 +1,6 @@
 import CoveyClient
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import Testing
 
 @Suite(.timeLimit(.minutes(10))) struct StopModeTests {

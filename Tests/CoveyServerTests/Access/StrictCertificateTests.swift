@@ -1,7 +1,7 @@
 import CoveyClient
 import CoveyModel
 import CoveyPKI
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import FoundationEssentials
 import Subprocess

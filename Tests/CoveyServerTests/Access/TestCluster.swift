@@ -2,8 +2,8 @@ import CoveyAPI
 import CoveyClient
 import CoveyModel
 import CoveyPKI
+import CoveyRepositories
 import CoveyStorage
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import FoundationEssentials
@@ -13,6 +13,7 @@ import Logging
 import Synchronization
 import Testing
 
+@testable import CoveyHTTP
 @testable import CoveyServer
 
 /// Nodes that serve TLS on loopback, over one store in memory. The JWT `jwt.USER.GROUP` is valid for an hour.

@@ -1,6 +1,6 @@
 import CoveyClient
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import Synchronization
 import Testing
 

@@ -1,12 +1,13 @@
 import CoveyAPI
 import CoveyClient
 import CoveyModel
-import CoveyStore
+import CoveyRepositories
 import FoundationEssentials
 import NIOCore
 import Synchronization
 import Testing
 
+@testable import CoveyHTTP
 @testable import CoveyServer
 
 @Suite("Bad HTTP requests", .timeLimit(.minutes(10)))

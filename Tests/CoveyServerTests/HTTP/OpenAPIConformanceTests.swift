@@ -3,7 +3,7 @@ import CoveyControl
 import CoveyModel
 import CoveyNetwork
 import CoveyNode
-import CoveyStore
+import CoveyRepositories
 import CoveySystem
 import CoveyTesting
 import Glibc
@@ -12,6 +12,7 @@ import Subprocess
 import Synchronization
 import Testing
 
+@testable import CoveyHTTP
 @testable import CoveyServer
 
 /// `Tests/Web/api/conformance.py` says what is sent and what is left out. `COVEY_FUZZ_SEED` and `COVEY_FUZZ_EXAMPLES`

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import CoveyHTTP
 @testable import CoveyServer
 
 /// An HTTP client that sends exactly what it is given, also when that is wrong.

@@ -1,8 +1,8 @@
 import CoveyAPI
 import CoveyModel
 import CoveyPKI
+import CoveyRepositories
 import CoveyStorage
-import CoveyStore
 import CoveySystem
 import CoveyTesting
 import FoundationEssentials

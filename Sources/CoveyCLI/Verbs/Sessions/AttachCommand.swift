@@ -60,7 +60,7 @@ struct AttachCommand: Verb {
         guard let wanted = target.exec, wanted != ExecRecord.main else {
             return (ExecRecord.main, machine.spec.program?.terminal ?? false)
         }
-        let record = try await client.execs.run(target.machine, beginning: wanted)
+        let record = try await client.exec(target.machine, beginning: wanted)
         return (record.id, record.terminal)
     }
 }

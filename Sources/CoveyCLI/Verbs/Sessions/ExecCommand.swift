@@ -91,7 +91,7 @@ struct ExecCommand: Verb {
     private func kill(_ target: String) async throws -> Int32 {
         guard let reference = ExecReference(argument: target), let exec = reference.exec else { return 2 }
         return try await global.connect { client in
-            var record = try await client.execs.run(reference.machine, beginning: exec)
+            var record = try await client.exec(reference.machine, beginning: exec)
             try await client.execs.signal(reference.machine, exec: record.id, signal?.number)
             if record.id == ExecRecord.main {
                 // Its VM stops with it, and cannot be asked any more.

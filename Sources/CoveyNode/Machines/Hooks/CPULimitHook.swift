@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyVMM
 
 /// Under a CPU quota, limits all of a VMM's threads together to the VM's CPUs, so that its I/O counts too.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Tells all nodes whether a VM takes the connections of its cluster ports. It runs after the hooks that set conditions.
 struct ClusterPortHook: ReconcileHook {

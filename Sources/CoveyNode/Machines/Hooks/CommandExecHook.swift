@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Deletes a VM from a pool that was claimed with `--rm` once its command has exited, whatever became of the client.
 final class CommandExecHook: MessageHook, ReconcileHook {

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveyVMM
 
 /// Reports a full host disk on a running VM, and keeps a VM that it has paused from resuming until there is space.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Publishes a VM's name and addresses to the other nodes of a cluster.
 final class EndpointHook: ReconcileHook {

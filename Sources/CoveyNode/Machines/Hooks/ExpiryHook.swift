@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Deletes a VM when its TTL expires, and warns beforehand.
 final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {

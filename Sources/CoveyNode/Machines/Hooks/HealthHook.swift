@@ -1,6 +1,6 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 
 /// Maintains the `Healthy` condition. The guest agent runs the probe, and this hook checks that the agent responds.

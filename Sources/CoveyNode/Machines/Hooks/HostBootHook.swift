@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Starts VMs after the host has rebooted.
 struct HostBootHook: ReconcileHook {

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Tracks a VM's unfinished operations, and derives their state from the VM's.
 final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {

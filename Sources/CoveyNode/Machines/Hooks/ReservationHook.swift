@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Holds the node's CPUs and memory from a VM's start until it has stopped for good, and carries out a preemption.
 final class ReservationHook: AdmissionHook, ReconcileHook {

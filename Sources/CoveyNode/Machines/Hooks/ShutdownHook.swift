@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Supports a host shutdown without the store: keeps what that needs to know, and stores its hold when that is possible.
 struct ShutdownHook: PreplanHook, AdmissionHook, ReconcileHook {

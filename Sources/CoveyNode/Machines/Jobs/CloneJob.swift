@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import Logging
 
 /// Copies another VM's disk for a clone.

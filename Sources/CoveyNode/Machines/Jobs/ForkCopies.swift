@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 /// Creates the copies of a fork, and waits until they run.
 struct ForkCopies: Sendable {

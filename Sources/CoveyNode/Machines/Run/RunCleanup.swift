@@ -1,7 +1,7 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
+internal import CoveyRepositories
 internal import CoveyStorage
-internal import CoveyStore
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

@@ -1,6 +1,6 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging

@@ -1,5 +1,6 @@
 internal import CoveyAPI
 internal import CoveyArchive
+internal import CoveyHTTP
 internal import CoveyModel
 internal import FoundationEssentials
 internal import GRPCCore

@@ -1,3 +1,4 @@
+internal import CoveyHTTP
 internal import Crypto
 internal import FoundationEssentials
 internal import HTTPTypes

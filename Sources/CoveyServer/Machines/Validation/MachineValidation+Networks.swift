@@ -1,6 +1,6 @@
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension MachineValidation {
     /// Whether these can be a machine's networks.

@@ -1,5 +1,5 @@
 internal import CoveyModel
-internal import CoveyStore
+internal import CoveyRepositories
 
 extension MachineValidation {
     private static let leastVolume = ByteCount.mebibytes(16)

@@ -1,0 +1,26 @@
+package import NIOCore
+
+/// What one HTTP client may cost.
+package struct HTTPLimits: Sendable {
+    package static let connections = 512
+    /// Bytes of the URL or one header, and of all together.
+    static let (field, head) = (16 << 10, 32 << 10)
+    package static let headers = 100
+    /// Bytes of a JSON body. It has room for a VM's files in base64.
+    package static let body = 2 << 20
+    /// Bytes of a WebSocket message.
+    package static let message = 1 << 20
+    /// Bytes of each output stream that a one-call exec returns.
+    package static let output = 4 << 20
+
+    /// For a request's head, and again for its JSON body.
+    package var request = TimeAmount.seconds(10)
+    /// For each part of an upload, and between requests.
+    var idle = TimeAmount.seconds(60)
+    /// How long a client may leave a response unread.
+    var unread = TimeAmount.minutes(5)
+    /// Between the heartbeats of event streams and WebSockets.
+    package var heartbeat = TimeAmount.seconds(15)
+
+    package init() {}
+}
