@@ -168,12 +168,6 @@ let surfaces: [Target] = [
         "CoveyClient",
         ["CoveyAPI", "CoveyModel", "CoveyPKI", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL, asyncAlgorithms]),
     module(
-        "CoveyCLI",
-        [
-            "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            "CoveyPKI", argumentParser, crypto, subprocess,
-        ]),
-    module(
         "CoveyHTTP",
         [
             "CoveyAPI", "CoveyModel", "CoveySystem", crypto, grpcCore, hummingbird, hummingbirdTLS, logging, nioCore,
@@ -189,6 +183,15 @@ let surfaces: [Target] = [
             "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", nioWebSocket,
             "CoveyArchive", "CDescriptors", "CResources",
         ]),
+]
+
+let frontEnds: [Target] = [
+    module(
+        "CoveyCLI",
+        [
+            "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
+            "CoveyPKI", argumentParser, crypto, subprocess,
+        ])
 ]
 
 let assembly: [Target] = [
@@ -246,7 +249,7 @@ let executables: [Target] = [
         swiftSettings: common, linkerSettings: staticExecutable),
 ]
 
-let beside: [Target] = [
+let testing: [Target] = [
     module(
         "CoveyTesting",
         [
@@ -256,6 +259,9 @@ let beside: [Target] = [
     // Apart from CoveyTesting, which stands on the store: a static program holds this one.
     module("CoveyDiskConformance", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
     module("CoveyHistories", ["CoveyTesting", "CoveyModel", "CoveySystem"]),
+]
+
+let suites: [Target] = [
     tests(
         "CoveyHistoryTests",
         [
@@ -375,7 +381,12 @@ let programsOfTests = [
     "CoveyMachineTests": ["covey-guard", "covey-guest", "covey-disk-check"],
 ]
 
-var targets = base + contracts + adapters + behaviour + surfaces + assembly + executables + beside + benchmarks
+let layers: KeyValuePairs = [
+    "Base": base, "Contracts": contracts, "Adapters": adapters, "Behaviour": behaviour, "Surfaces": surfaces,
+    "FrontEnds": frontEnds, "Assembly": assembly, "Executables": executables, "Testing": testing,
+]
+for (layer, members) in layers { for target in members { target.path = "Sources/\(layer)/\(target.name)" } }
+var targets = layers.flatMap(\.value) + suites + benchmarks
 
 // COVEY_ONLY=A,B builds the named targets and what they stand on: most of the code builds in seconds
 // without the heavy packages.

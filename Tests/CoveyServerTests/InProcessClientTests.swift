@@ -10,7 +10,7 @@ import Testing
     func identity() async throws {
         try await TestServer.with { test in
             _ = try await test.addMachine("web")
-            let token = try await test.call("team") {
+            let token = try await CoveyClient.connect(to: test.endpoint, tenant: "team") {
                 try await $0.access.createToken("ci", role: "viewer", ttl: nil).secret
             }
             try await test.server.withInProcessAPI { api in

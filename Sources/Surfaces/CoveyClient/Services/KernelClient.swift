@@ -1,0 +1,113 @@
+internal import CoveyAPI
+package import CoveyModel
+internal import FoundationEssentials
+internal import GRPCCore
+internal import SwiftProtobuf
+
+extension CoveyClient { package var kernels: KernelClient { KernelClient(client: self) } }
+
+/// Kernels.
+package struct KernelClient: ServiceClient {
+    let client: CoveyClient
+    var rpc: Covey_V1_Kernels.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+
+    /// Asks for a kernel; a file's bytes are streamed. `isDefault` makes it the kernel of machines that name none.
+    package func importKernel(
+        _ source: KernelImport, name: String? = nil, isDefault: Bool = true, requestID: String = CoveyClient.requestID()
+    ) async throws -> Mutation<Kernel> {
+        var header = Covey_V1_ImportKernelHeader()
+        header.tenant = tenant
+        header.requestID = requestID
+        if let name { header.name = name }
+        header.isDefault = isDefault
+        switch source {
+        case .debian: header.debian = true
+        case .catalog(let entry): header.catalog = Covey_V1_CatalogReference(entry)
+        case .file(let file, _, _): header.file = file
+        }
+        var message = Covey_V1_ImportKernelRequest()
+        message.header = header
+        let first = message
+        // A stream cannot be sent twice, so this call is not repeated.
+        return try await client.once {
+            let answer = try await rpc.importKernel(options: streamOptions) { writer in
+                try await writer.write(first)
+                guard case .file(_, let bytes, let modules) = source else { return }
+                while let part = try await bytes() {
+                    var message = Covey_V1_ImportKernelRequest()
+                    message.file = Data(part)
+                    try await writer.write(message)
+                }
+                guard let modules else { return }
+                while let part = try await modules() {
+                    var message = Covey_V1_ImportKernelRequest()
+                    message.modules = Data(part)
+                    try await writer.write(message)
+                }
+            }
+            return Mutation(subject: try Kernel(answer.kernel), operation: try Operation(answer.operation))
+        }
+    }
+
+    /// A kernel by name or id.
+    package func get(_ name: String) async throws -> Kernel {
+        var message = Covey_V1_GetKernelRequest()
+        message.tenant = tenant
+        message.name = name
+        let request = message
+        return try await client.repeatable { try Kernel(try await rpc.get(request, options: options)) }
+    }
+
+    /// All kernels, by name.
+    package func list() async throws -> [Kernel] {
+        try await client.pages { token in
+            var message = Covey_V1_ListKernelsRequest()
+            message.tenant = tenant
+            message.pageToken = token
+            let answer = try await rpc.list(message, options: options)
+            return (
+                try answer.items.converted { item throws(CoveyError) in try Kernel(item) }, answer.nextPageToken
+            )
+        }
+    }
+
+    /// Asks for a kernel to be deleted.
+    package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Kernel> {
+        var message = Covey_V1_DeleteKernelRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        let request = message
+        return try await client.repeatable {
+            let answer = try await rpc.delete(request, options: options)
+            return Mutation(subject: try Kernel(answer.kernel), operation: try Operation(answer.operation))
+        }
+    }
+
+    /// Makes a kernel that of machines that name none.
+    package func setDefault(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Kernel {
+        var message = Covey_V1_SetDefaultKernelRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        let request = message
+        return try await client.repeatable { try Kernel(try await rpc.setDefault(request, options: options)) }
+    }
+
+    /// Lets every tenant use a kernel, or ends that.
+    package func share(_ name: String, _ isShared: Bool) async throws -> Kernel {
+        let request = Covey_V1_ShareRequest.with { ($0.tenant, $0.name, $0.shared) = (tenant, name, isShared) }
+        return try Kernel(try await client.repeatable { try await rpc.share(request, options: options) })
+    }
+}
+
+/// Where a kernel is imported from.
+package enum KernelImport: Sendable {
+    /// Debian's cloud kernel.
+    case debian
+    /// An entry of a catalog.
+    case catalog(CatalogReference)
+    /// A file: its name, and what waits for its next bytes; with a tar archive of its modules where given.
+    case file(
+        name: String, bytes: @Sendable () async throws -> [UInt8]?, modules: (@Sendable () async throws -> [UInt8]?)?)
+}

@@ -1,0 +1,123 @@
+internal import CoveyAPI
+package import CoveyModel
+
+extension CoveyClient { package var volumes: VolumeClient { VolumeClient(client: self) } }
+
+/// Volumes.
+package struct VolumeClient: ServiceClient {
+    let client: CoveyClient
+    var rpc: Covey_V1_Volumes.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+
+    /// Asks for a volume.
+    package func create(
+        _ name: String, size: ByteCount, format: VolumeFormat = .ext4, labels: [String: String] = [:],
+        on node: String? = nil, requestID: String = CoveyClient.requestID()
+    ) async throws -> Mutation<Volume> {
+        var message = Covey_V1_CreateVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        message.labels = labels
+        message.sizeBytes = size.bytes
+        message.format = format.wire
+        if let node { message.node = node }
+        let request = message
+        return try await client.repeatable { try mutation(try await rpc.create(request, options: options)) }
+    }
+
+    /// A volume by name or id.
+    package func get(_ name: String) async throws -> Volume {
+        var message = Covey_V1_GetVolumeRequest()
+        message.tenant = tenant
+        message.name = name
+        let request = message
+        return try await client.repeatable { try Volume(try await rpc.get(request, options: options)) }
+    }
+
+    /// All volumes, by name.
+    package func list() async throws -> [Volume] {
+        try await client.pages { token in
+            var message = Covey_V1_ListVolumesRequest()
+            message.tenant = tenant
+            message.pageToken = token
+            let answer = try await rpc.list(message, options: options)
+            return (
+                try answer.items.converted { item throws(CoveyError) in try Volume(item) }, answer.nextPageToken
+            )
+        }
+    }
+
+    /// Asks for a volume to be deleted.
+    package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Volume> {
+        var message = Covey_V1_DeleteVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        let request = message
+        return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
+    }
+
+    /// Asks for a volume to grow.
+    package func resize(
+        _ name: String, to size: ByteCount, requestID: String = CoveyClient.requestID()
+    ) async throws -> Mutation<Volume> {
+        var message = Covey_V1_ResizeVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        message.sizeBytes = size.bytes
+        let request = message
+        return try await client.repeatable { try mutation(try await rpc.resize(request, options: options)) }
+    }
+
+    /// Asks for a copy of a volume as a new one.
+    package func snapshot(
+        _ name: String, as snapshot: String, requestID: String = CoveyClient.requestID()
+    ) async throws -> Mutation<Volume> {
+        var message = Covey_V1_SnapshotVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        message.snapshot = snapshot
+        let request = message
+        return try await client.repeatable { try mutation(try await rpc.snapshot(request, options: options)) }
+    }
+
+    /// Gives a volume to a machine.
+    package func attach(
+        _ name: String, to machine: String, at path: String, readOnly: Bool, requestID: String = CoveyClient.requestID()
+    ) async throws -> (volume: Volume, machine: VirtualMachine) {
+        var message = Covey_V1_AttachVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        message.machine = machine
+        message.path = path
+        message.readOnly = readOnly
+        let request = message
+        return try await client.repeatable {
+            let answer = try await rpc.attach(request, options: options)
+            return (try Volume(answer.volume), try VirtualMachine(answer.virtualMachine))
+        }
+    }
+
+    /// Takes a volume from a machine.
+    package func detach(
+        _ name: String, from machine: String, requestID: String = CoveyClient.requestID()
+    ) async throws -> (volume: Volume, machine: VirtualMachine) {
+        var message = Covey_V1_DetachVolumeRequest()
+        message.tenant = tenant
+        message.requestID = requestID
+        message.name = name
+        message.machine = machine
+        let request = message
+        return try await client.repeatable {
+            let answer = try await rpc.detach(request, options: options)
+            return (try Volume(answer.volume), try VirtualMachine(answer.virtualMachine))
+        }
+    }
+
+    private func mutation(_ answer: Covey_V1_VolumeMutation) throws -> Mutation<Volume> {
+        Mutation(subject: try Volume(answer.volume), operation: try Operation(answer.operation))
+    }
+}
