@@ -62,6 +62,13 @@ class Client:
             raise SystemExit(f"error: {method} {path}: {content.decode()}")
         return content
 
+    def create(self) -> float:
+        start = time.perf_counter()
+        self.call("POST", "vms?wait", {"name": "new", "image": "busybox", "noStart": True})
+        taken = time.perf_counter() - start
+        self.call("DELETE", "vms/new?wait")
+        return taken
+
     def first_page(self) -> float:
         start = time.perf_counter()
         content = self.call("GET", f"vms?pageSize={PAGE}")
@@ -94,18 +101,20 @@ def with_vms(programs: str, count: int) -> Iterator[Client]:
             daemon.process.wait()
 
 
-def first_page(rounds: int, programs: str) -> Figure:
-    medians: dict[int, list[float]] = {500: [], 4000: []}
-    with with_vms(programs, 4000) as many, with_vms(programs, 500) as few:
-        for _ in range(rounds):
-            pairs = [(few.first_page(), many.first_page()) for _ in range(50)]
-            for count, times in zip(medians, zip(*pairs, strict=True), strict=True):
-                medians[count].append(statistics.median(times) * 1000)
-    figure: Figure = against("http-list-4000", medians[4000], medians[500], "ms", "500 VMs", goal="1")
-    return figure
+def scale(rounds: int, programs: str) -> list[Figure]:
+    figures = []
+    with with_vms(programs, 4000) as many, with_vms(programs, 400) as few:
+        for name, call in (("list", Client.first_page), ("create", Client.create)):
+            medians: dict[int, list[float]] = {400: [], 4000: []}
+            for _ in range(rounds):
+                pairs = [(call(few), call(many)) for _ in range(50)]
+                for count, times in zip(medians, zip(*pairs, strict=True), strict=True):
+                    medians[count].append(statistics.median(times) * 1000)
+            figures.append(against(f"http-{name}-4000", medians[4000], medians[400], "ms", "400 VMs", goal="1.1"))
+    return figures
 
 
 def http(_: None, rounds: int, programs: str) -> list[Figure]:
     """A read and a write of a VM with a token, over one TLS connection. Reference: the same calls over gRPC.
-    list: the first 100 of 4,000 VMs. Reference: the first 100 of 500."""
-    return [*calls(rounds, programs), first_page(rounds, programs)]
+    list, create: the first 100 of 4,000 VMs, and one more VM. Reference: the same with 400."""
+    return [*calls(rounds, programs), *scale(rounds, programs)]

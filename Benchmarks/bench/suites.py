@@ -19,11 +19,12 @@ from .http_api import http
 from .migration import migration, replication
 from .names import names
 from .networks import network
+from .quicksand import quicksand
 from .rawqemu import RawQEMU
 from .ssh import exec_ssh
 from .stores import leader_kill, store, watch_fanout
 from .tasks import metrics, task_rate, task_run
-from .templates import concurrent_starts, templates
+from .templates import concurrent_starts, idle_memory, templates
 
 
 def whole(command, environment, limit=60):
@@ -271,6 +272,8 @@ SUITES = {
     "cold-run": (cold_run, True, False),
     "templates": (templates, True, False),
     "concurrent-starts": (concurrent_starts, True, False),
+    "idle-memory": (idle_memory, True, False),
+    "quicksand": (quicksand, False, False),
     "boot-timeline": (boot_timeline, True, False),
     "exec-rate": (exec_rate, True, True),
     "exec-ssh": (exec_ssh, True, False),
