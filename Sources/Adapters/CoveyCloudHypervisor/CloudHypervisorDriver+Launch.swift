@@ -103,7 +103,7 @@ extension CloudHypervisorDriver {
         // It asks for the length of a tap's packets by the tap's name.
         request.isolatesNetwork = plan.interfaces.isEmpty
         let (name, wanted) = (plan.processName, request)
-        undo.add { [self] in try await end(name) }
+        undo.add { [self] in try await processes.remove(name) }
         do {
             let process = try await withDeadline(deadlines.supervisor, "starting cloud-hypervisor") { [supervisor] in
                 try await supervisor.spawn(wanted)

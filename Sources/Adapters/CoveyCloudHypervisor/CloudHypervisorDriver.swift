@@ -60,7 +60,7 @@ package struct CloudHypervisorDriver: VMMDriver {
     }
 
     package func adopt(_ handle: MachineHandle) async throws -> any RunningVMM {
-        let found = try await process(handle.processName)
+        let found = try await processes.find(handle.processName)
         guard let found, found.identity == handle.process, found.end == nil else {
             throw CoveyError(
                 .notFound, "cloud-hypervisor process \(handle.process.pid) of \(handle.processName) is gone")
@@ -70,11 +70,18 @@ package struct CloudHypervisorDriver: VMMDriver {
         return CloudHypervisorMachine(self, handle, first: state == .running ? .resumed : .paused)
     }
 
-    /// The supervisor's word on a process; nil where it knows none of that name.
-    func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
-            try await supervisor.processes().first { $0.name == name }
+    package func destroy(_ handle: MachineHandle) async throws {
+        try await processes.remove(handle)
+        try await pool.run {
+            let folder = parentFolder(handle.controlSocket)
+            try removeFile(handle.controlSocket)
+            try removeFile("\(folder)/errors")
+            try removeTree(LaunchPlan.ownFolder(in: folder))
         }
+    }
+
+    var processes: VMMProcesses {
+        VMMProcesses(supervisor, reactor: reactor, pool: pool, limits: (deadlines.supervisor, deadlines.end))
     }
 
     /// What a handle's program wrote to standard error.
@@ -89,7 +96,7 @@ package struct CloudHypervisorDriver: VMMDriver {
 
 extension CloudHypervisorDriver: RecollectingVMMDriver {
     package func lastEvents(_ handle: MachineHandle) async throws -> [VMMEvent] {
-        let found = try await process(handle.processName)
+        let found = try await processes.find(handle.processName)
         let process = found?.identity == handle.process ? found : nil
         let status: ProcessExit?
         switch process?.end {

@@ -154,7 +154,7 @@ extension FirecrackerDriver {
             // It opens its taps by name, and they are the host's.
             isolatesNetwork: plan.interfaces.isEmpty, limits: Self.limits(plan))
         let name = plan.processName
-        undo.add { [self] in try await end(name) }
+        undo.add { [self] in try await processes.remove(name) }
         do {
             return try await withDeadline(deadlines.supervisor, "starting Firecracker") { [supervisor] in
                 try await supervisor.spawn(request)

@@ -53,7 +53,7 @@ package struct FirecrackerDriver: VMMDriver {
     }
 
     package func adopt(_ handle: MachineHandle) async throws -> any RunningVMM {
-        let process = try await process(handle.processName)
+        let process = try await processes.find(handle.processName)
         guard let process, process.identity == handle.process, process.end == nil else {
             throw CoveyError(.notFound, "Firecracker process \(handle.process.pid) of \(handle.processName) is gone")
         }
@@ -64,17 +64,30 @@ package struct FirecrackerDriver: VMMDriver {
             deadlines: deadlines, state: state, isAdopted: true)
     }
 
-    /// The supervisor's word on a process; nil where it knows none of that name.
-    func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
-            try await supervisor.processes().first { $0.name == name }
+    package func destroy(_ handle: MachineHandle) async throws {
+        try await processes.remove(handle)
+        try await pool.run {
+            let folder = parentFolder(handle.controlSocket)
+            // A handle that was made of a plan names the run's folder, and not ours in it.
+            let isOurs = folder.hasSuffix("/\(FirecrackerPlaces.folder)")
+            let run = isOurs ? parentFolder(folder) : folder
+            try removeTree("\(run)/\(FirecrackerPlaces.folder)")
+            try removeFile("\(run)/errors")
+            if let input = handle.consoleInput { try removeFile(input) }
+            try removeFile(handle.memoryFile)
+            let memoryFolder = parentFolder(handle.memoryFile)
+            if memoryFolder.hasSuffix("/\(FirecrackerPlaces.folder)") { try removeTree(memoryFolder) }
         }
+    }
+
+    var processes: VMMProcesses {
+        VMMProcesses(supervisor, reactor: reactor, pool: pool, limits: (deadlines.supervisor, deadlines.end))
     }
 }
 
 extension FirecrackerDriver: RecollectingVMMDriver {
     package func lastEvents(_ handle: MachineHandle) async throws -> [VMMEvent] {
-        let found = try await process(handle.processName)
+        let found = try await processes.find(handle.processName)
         switch found?.identity == handle.process ? found?.end : .unknown {
         case .known(let exit): return VMMEvent.last(exit)
         case .unknown: return VMMEvent.last(nil)

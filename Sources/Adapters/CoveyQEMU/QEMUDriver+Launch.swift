@@ -118,7 +118,7 @@ extension QEMUDriver {
             console: ConsoleLog(number: numbers.console, path: plan.consoleLog, limit: plan.consoleLimit),
             errorLog: plan.errorLog, limits: Self.limits(plan))
         let name = plan.processName
-        undo.add { [self] in try await end(name) }
+        undo.add { [self] in try await processes.remove(name) }
         do {
             let process = try await withDeadline(deadlines.supervisor, "starting QEMU") { [supervisor] in
                 try await supervisor.spawn(request)

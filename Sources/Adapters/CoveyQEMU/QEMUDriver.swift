@@ -55,7 +55,7 @@ package struct QEMUDriver: VMMDriver {
     }
 
     package func adopt(_ handle: MachineHandle) async throws -> any RunningVMM {
-        let process = try await process(handle.processName)
+        let process = try await processes.find(handle.processName)
         guard let process, process.identity == handle.process, process.end == nil else {
             throw CoveyError(.notFound, "QEMU process \(handle.process.pid) of \(handle.processName) is gone")
         }
@@ -82,10 +82,18 @@ package struct QEMUDriver: VMMDriver {
         }
     }
 
-    /// The supervisor's word on a process; nil where it knows none of that name.
-    func process(_ name: String) async throws -> SupervisedProcess? {
-        try await withDeadline(deadlines.supervisor, "listing the guard's processes") { [supervisor] in
-            try await supervisor.processes().first { $0.name == name }
+    package func destroy(_ handle: MachineHandle) async throws {
+        try await processes.remove(handle)
+        try await pool.run {
+            for path in [
+                handle.controlSocket, handle.guestSocket, handle.consoleInput, Self.errorLog(handle), handle.memoryFile,
+            ] {
+                if let path { try removeFile(path) }
+            }
         }
+    }
+
+    var processes: VMMProcesses {
+        VMMProcesses(supervisor, reactor: reactor, pool: pool, limits: (deadlines.supervisor, deadlines.end))
     }
 }

@@ -28,7 +28,7 @@ enum Recollection {
 
 extension QEMUDriver: RecollectingVMMDriver {
     package func lastEvents(_ handle: MachineHandle) async throws -> [VMMEvent] {
-        let found = try await process(handle.processName)
+        let found = try await processes.find(handle.processName)
         let process = found?.identity == handle.process ? found : nil
         let status: ProcessExit?
         switch process?.end {

@@ -115,7 +115,6 @@ enum RouteType {
     static let getRoute: UInt16 = 26
     static let newQueue: UInt16 = 36
     static let deleteQueue: UInt16 = 37
-    static let newFilter: UInt16 = 44
 }
 
 /// `IFLA_…`. Source: `include/uapi/linux/if_link.h`.
@@ -128,7 +127,6 @@ enum LinkAttribute {
     static let information: UInt16 = 18
     static let alias: UInt16 = 20
     static let statistics64: UInt16 = 23
-    static let extendedMask: UInt16 = 29
     static let carrier: UInt16 = 33
     static let kind: UInt16 = 1
     static let data: UInt16 = 2

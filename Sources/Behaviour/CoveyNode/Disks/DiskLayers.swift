@@ -89,13 +89,11 @@ final class DiskLayers: Sendable {
         guard let disks else { return }
         let layout = node.layout
         try await withChainsLocked {
-            let (present, machines, templates, snapshots) = try await node.pool.run {
-                (
-                    try listStems(layout.layers), try listFolder(layout.machines), try listStems(layout.templates),
-                    try listStems(layout.snapshots)
-                )
-            }
+            let present = try await node.pool.run { try listStems(layout.layers) }
             guard !present.isEmpty else { return }
+            let (machines, templates, snapshots) = try await node.pool.run {
+                (try listFolder(layout.machines), try listStems(layout.templates), try listStems(layout.snapshots))
+            }
             // Quarantined directories keep their layers too.
             var paths = machines.filter { MachineID(String($0.prefix { $0 != "." })) != nil }
                 .map { "\(layout.machines)/\($0)/root" }

@@ -122,10 +122,7 @@ final class ArtifactBuilder: Sendable {
         let gone = CoveyError(
             .failure, "the image bundled with kernel \(name) failed to build", remedy: "pull the bundle again")
         for try await _ in records.watch() {
-            let image: Image
-            do { image = try await records.get(id) } catch let error as CoveyError
-                where error.code == .notFound
-            { throw gone }
+            guard let image = try await ifFound({ try await records.get(id) }) else { throw gone }
             switch image.status.state {
             case .pending, .building: continue
             case .failed, .deleting: throw gone

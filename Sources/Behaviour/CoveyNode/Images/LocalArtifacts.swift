@@ -178,15 +178,11 @@ final class LocalArtifacts: Sendable {
     }
 
     private func find(_ id: ImageID) async throws -> StoredImage? {
-        do { return try await images.image(id) } catch let error as CoveyError where error.code == .notFound {
-            return nil
-        }
+        try await ifFound { try await images.image(id) }
     }
 
     private func find(_ id: KernelID) async throws -> StoredKernel? {
-        do { return try await kernels.kernel(id) } catch let error as CoveyError where error.code == .notFound {
-            return nil
-        }
+        try await ifFound { try await kernels.kernel(id) }
     }
 
     private func copy(_ image: Image) async throws {

@@ -99,10 +99,9 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol, APISe
     private func present(
         _ tenant: Tenant, _ name: String, _ reference: ImageReference
     ) async throws -> Covey_V1_ImageMutation? {
-        let image: Image
-        do { image = try await context.repositories.images.get(tenant, name) } catch let error as CoveyError
-            where error.code == .notFound
-        { return nil }
+        guard let image = try await ifFound({ try await context.repositories.images.get(tenant, name) }) else {
+            return nil
+        }
         guard image.metadata.name == name else { return nil }
         guard case .registry(let pull) = image.spec.source, pull.reference == reference.canonical else {
             throw CoveyError(

@@ -86,12 +86,8 @@ extension VirtualMachineService {
     /// What the driver of a machine changes while it runs.
     private func live(_ machine: VirtualMachine) async throws -> Set<LiveChange> {
         guard !machine.status.phase.holdsNothing else { return [] }
-        let status: NodeStatus
-        do {
-            status = try await context.repositories.nodes.get(machine.boundNode()).status
-        } catch let error as CoveyError where error.code == .notFound {
-            return []
-        }
+        guard let status = try await ifFound({ try await context.repositories.nodes.get(machine.boundNode()).status })
+        else { return [] }
         let driver = machine.status.driver ?? machine.spec.driver ?? status.drivers.first?.driver
         var live = Set(status.drivers.first { $0.driver == driver }?.live ?? [])
         // A mapped device is as long as its table says.

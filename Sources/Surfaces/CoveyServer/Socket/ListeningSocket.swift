@@ -59,13 +59,3 @@ package struct ListeningSocket: ~Copyable, Sendable {
         try removeFile(path)
     }
 }
-
-/// The id of a group by name; nil where there is none. Errors: a database that cannot be read.
-package func groupID(named name: String) throws -> UInt32? {
-    var entry = group()
-    var found: UnsafeMutablePointer<group>?
-    var buffer = [CChar](repeating: 0, count: 65536)
-    let failure = getgrnam_r(name, &entry, &buffer, buffer.count, &found)
-    if failure != 0 && failure != ENOENT { throw SystemError("getgrnam", name, errno: failure) }
-    return found == nil ? nil : entry.gr_gid
-}

@@ -77,10 +77,6 @@ struct MissingImage: Sendable {
     }
 
     private func present(_ client: CoveyClient, _ name: String) async throws -> Image? {
-        do {
-            return try await client.images.get(name)
-        } catch let error as CoveyError where error.code == .notFound {
-            return nil
-        }
+        try await ifFound { try await client.images.get(name) }
     }
 }
