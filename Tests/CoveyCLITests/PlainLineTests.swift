@@ -33,14 +33,10 @@ import Testing
 
     @Test("a plain line means what the parser reads in it", arguments: plain)
     func same(_ line: [String]) throws {
-        let quick = try #require(ExecCommand.plain(line))
-        let parsed = try #require(try Invocation(line).parse() as? ExecCommand)
-        #expect(quick.vm == parsed.vm && quick.listed == parsed.listed && quick.command == parsed.command)
-        #expect(
-            quick.interactive == parsed.interactive && quick.tty == parsed.tty && quick.detach == parsed.detach)
-        #expect(quick.user == parsed.user && quick.workdir == parsed.workdir)
-        #expect(quick.environment.env == parsed.environment.env && quick.environment.envFile.isEmpty)
-        #expect(quick.detachKeys == parsed.detachKeys && quick.signal?.number == parsed.signal?.number)
+        let quick = try #require(MachineExec.plain(line))
+        let parsed = try #require(try Invocation(line).parse() as? ExecCommand).resolved()
+        #expect(quick.vm == parsed.vm && quick.program == parsed.program)
+        #expect(quick.detach == parsed.detach && quick.detachKeys == parsed.detachKeys)
         expectEqual(quick.global, parsed.global)
     }
 
@@ -50,7 +46,7 @@ import Testing
     }
 
     @Test("every other line is left to the parser", arguments: other)
-    func left(_ line: [String]) { #expect(ExecCommand.plain(line) == nil) }
+    func left(_ line: [String]) { #expect(MachineExec.plain(line) == nil) }
 
     @Test(
         "a plain run means what the parser reads in it",

@@ -43,7 +43,7 @@ package enum CommandLineProgram {
     }
 
     private static func run(_ arguments: [String]) async -> Int32 {
-        if let plain = ExecCommand.plain(arguments) { return await plain.execute() }
+        if let plain = MachineExec.plain(arguments) { return await plain.execute() }
         if let plain = MachineRun.plain(arguments) { return await plain.execute() }
         // The parser would first build the options of every command.
         if arguments == ["--version"] {

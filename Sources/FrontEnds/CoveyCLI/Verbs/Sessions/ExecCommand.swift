@@ -71,21 +71,14 @@ struct ExecCommand: Verb {
 
     func perform() async throws -> Int32 {
         if let listed { return vm == "kill" ? try await kill(listed) : try await list(listed) }
-        var environment = try self.environment.variables()
-        if tty, environment["TERM"] == nil { environment["TERM"] = ProcessEnvironment["TERM"] }
+        return try await resolved().perform()
+    }
+
+    func resolved() throws -> MachineExec {
         let program = Program(
-            arguments: command, environment: environment, workingDirectory: workdir, user: user, terminal: tty,
-            standardInput: interactive)
-        return try await global.connect { client in
-            if detach {
-                let id = CoveyClient.requestID()
-                _ = try await client.execs.run(vm, program, detach: true, id: id) { _ in }
-                let record = ExecRecord(id: id, arguments: command, running: true)
-                try global.printed.mutated(record, name: id)
-                return 0
-            }
-            return try await client.relay(program, in: vm, detachKeys).code
-        }
+            arguments: command, environment: try environment.variables(), workingDirectory: workdir, user: user,
+            terminal: tty, standardInput: interactive)
+        return MachineExec(global: global, vm: vm, program: program, detach: detach, detachKeys: detachKeys)
     }
 
     private func kill(_ target: String) async throws -> Int32 {
