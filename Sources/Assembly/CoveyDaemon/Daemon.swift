@@ -1,23 +1,17 @@
 internal import CoveyArtifacts
-internal import CoveyCatalogs
-internal import CoveyCloudHypervisor
 internal import CoveyCluster
 internal import CoveyControl
 internal import CoveyDoctor
 internal import CoveyEtcdStore
-internal import CoveyFirecracker
 internal import CoveyGateway
 internal import CoveyGuardClient
-internal import CoveyGuestChannel
 internal import CoveyGuestProtocol
 package import CoveyModel
 internal import CoveyNetwork
 internal import CoveyNode
 internal import CoveyOIDC
-internal import CoveyQEMU
 internal import CoveyRegistry
 internal import CoveyRepositories
-internal import CoveyRootDisks
 internal import CoveyServer
 internal import CoveyShares
 internal import CoveySystem
@@ -38,7 +32,7 @@ package struct Daemon: Sendable {
     }
 
     private(set) var settings: DaemonSettings
-    private let logger: Logger
+    let logger: Logger
     private let log: LogSwitch
     private let configuration: ConfigurationKeeper?
 
@@ -138,74 +132,14 @@ package struct Daemon: Sendable {
             await member?.close()
             try await state.close()
         }
-        // They cost a process, and a start has no time for one; where QEMU was missing, it may have come.
-        let reader = HostFactsReader(reactor: reactor, supervisor: guardClient, binary: settings.qemu)
-        let facts = Remembered {
-            await reader.read()
-        } isFresh: {
-            $0.driverFacts.available || $1 < .seconds(60)
-        }
-        let driver = QEMUDriver(
-            reactor: reactor, supervisor: guardClient, binary: settings.qemu, facts: { await facts.value() })
-        // The first is the default.
-        let drivers: [any VMMDriver] = [
-            driver,
-            Self.firecracker(reactor, guardClient),
-            CloudHypervisorDriver(reactor: reactor, supervisor: guardClient, binary: settings.cloudHypervisor),
-        ]
-        var registries = settings.registries
-        registries.architecture = host.architecture
-        let layers = RegistryImages(
-            blobs: "\(paths.images)/blobs", credentials: paths.credentials, settings: registries)
-        try await pool.run { _ = paths.reserve.makeRoom(for: .start) }
-        let disks = try await DiskProbe(
-            images: paths.images, machines: paths.machines, instance: identity.instance
-        ).run(settings.diskStrategy)
-        let networking = Networking(settings, identity.instance, reactor: reactor, logger: logger)
-        let certificates = try await pool.run { try guestCertificates() }
         let peers = try cluster.identity.map { try PeerPool($0, local: identity.node, nodes: repositories.nodes) }
-        let images = ImageStore(root: paths.images, layers: layers, mirror: settings.imageMirror)
-        let kernels = KernelStore(root: paths.kernels, agent: paths.guestProgram, mirror: settings.imageMirror)
-        let shelf = ArtifactShelf(images: images, kernels: kernels)
-        var machineHost = MachineHost(
-            node: identity.node, instance: identity.instance, layout: paths.layout, repositories: repositories,
-            drivers: drivers, supervisor: guardClient,
-            memories: ProcessMemoryKeeper(guardClient, user: identity.instance.memoryKeeperUser, pool: pool),
-            images: images, kernels: kernels,
-            disks: RootDisks(
-                disks.first(where: \.chosen)?.strategy ?? .qcow2, instance: identity.instance,
-                merger: QEMULayerMerger(),
-                patches: GrowthPatchCache(Ext4Resizer()) { [logger] error in
-                    logger.warning("the guest will grow its root file system", metadata: ["reason": "\(error)"])
-                }),
-            volumes: VolumeStore(root: paths.volumes), folders: Virtiofsd(supervisor: guardClient),
-            guests: UnixGuestConnector(reactor: reactor),
-            clock: NodeClock(
-                now: now, uptime: Daemon.uptime,
-                // The one real clock of the node agent, which sleeps through this value alone.
-                sleep: { try await Task.sleep(for: $0) }),
-            catalogs: Catalogs(
-                settings.catalogs, trusting: settings.catalogCA.map { [$0] } ?? [], scratch: paths.layout.uploads),
-            network: networking.host, names: networking.names,
-            faults: FaultSwitch.points(logger), pool: pool, logger: logger, settings: nodeSettings(certificates, host),
-            bootID: host.bootID, makeHostKey: makeHostKey, memoryLeft: { try MemoryLeft.bytes() },
-            preflight: { needs in
-                try Examination.beforeStart(
-                    .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
-            })
-        machineHost.settings.defaultMachine = defaultMachine(hasNetwork: await networking.host.facts().available)
-        machineHost.reserve = paths.reserve
-        machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
-        machineHost.settings.address = membership?.address
-        machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
-        machineHost.peers = peers.map { PeerMachines($0, repositories: repositories) }
-        let heartbeat = peers == nil ? nil : makeHeartbeat(of: identity.node, repositories, guardClient)
-        machineHost.heartbeat = heartbeat
-        let agent = NodeAgent(machineHost)
+        let adapters = try await makeAdapters(
+            identity, host, at: membership?.address, repositories: repositories, peers: peers, guardClient: guardClient,
+            reactor: reactor, pool: pool)
+        let agent = NodeAgent(adapters.host)
         let history = UsageHistory(of: agent)
         try await agent.spool.sweep()
-        let access = RegistryAccess(folder: paths.credentials, settings: registries)
-        try await access.sweep(keeping: try await repositories.images.awaitedAccess())
+        try await adapters.registries.sweep(keeping: try await repositories.images.awaitedAccess())
         let anchor = try await repositories.nodes.auditHead(of: identity.node)
         let audit = try await pool.run { [logger] in
             AuditLog(directory: paths.audit, node: nodeName, anchor: anchor, now: now, logger: logger)
@@ -213,19 +147,21 @@ package struct Daemon: Sendable {
         let server = try APIServer(
             settings: serverSettings(identity, host), repositories: repositories,
             gateway: LocalGateway(
-                agent: agent, history: history, reactor: reactor, registries: access, layers: layers,
-                networks: networking.host,
-                catalogs: machineHost.catalogs),
+                agent: agent, history: history, reactor: reactor, registries: adapters.registries,
+                layers: adapters.layers,
+                networks: adapters.host.network,
+                catalogs: adapters.host.catalogs),
             ids: ids,
             storeConditions: { [configuration] in
                 state.conditions(now()) + (member?.conditions(now()) ?? []) + (configuration?.conditions ?? [])
             }, controls: controls, verifyJWT: settings.remote.oidc.map(Self.verifier), cluster: cluster, peers: peers,
             audit: audit, reserve: paths.reserve, logger: logger)
-        try await makeDefaultNetwork(networking.host, repositories)
+        try await makeDefaultNetwork(adapters.host.network, repositories)
         let conditions = [try await routeNames(identity.instance, pool, now()), Self.shares(now())].compactMap { $0 }
         let report = NodeReport(
-            identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: drivers, disks: disks,
-            supervisor: guardClient, network: networking.host, membership: membership, member: member,
+            identity: identity, name: nodeName, host: host, machines: paths.machines, drivers: adapters.host.drivers,
+            disks: adapters.disks,
+            supervisor: guardClient, network: adapters.host.network, membership: membership, member: member,
             http: settings.remote.http)
         let own = try await report.node(conditions, now: now())
         guard
@@ -251,7 +187,7 @@ package struct Daemon: Sendable {
             }
         }
         // It stops before the presence, so that its hold is stored before the node falls silent.
-        if let heartbeat { loops.append { try await cluster.restart(after: heartbeat.run) } }
+        if let heartbeat = adapters.host.heartbeat { loops.append { try await cluster.restart(after: heartbeat.run) } }
         let controllers = Controllers(
             repositories, node: identity.node, isShared: isShared, timeout: settings.clusterTimeout, now: now,
             logger: logger)
@@ -268,7 +204,9 @@ package struct Daemon: Sendable {
             let controller = MembershipController(
                 host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, certificates: certificates,
                 state: state, member: member, pool: pool, logger: logger)
-            loops += [{ try await controller.run() }, { try await server.serveTCP(node: (shelf, agent.receiver)) }]
+            loops += [
+                { try await controller.run() }, { try await server.serveTCP(node: (adapters.shelf, agent.receiver)) },
+            ]
         } else if settings.remote.listen != nil {
             loops.append { try await server.serveTCP() }
         }
@@ -298,23 +236,6 @@ package struct Daemon: Sendable {
         try await close()
         try await pool.run { try memory.unmountIfUnused() }
         return ending.use { $0 }
-    }
-
-    private func makeHeartbeat(of node: NodeID, _ repositories: Repositories, _ client: GuardClient) -> Heartbeat {
-        let watchdog = settings.clusterWatchdog.map { (path: $0, seconds: settings.clusterTimeout) }
-        return Heartbeat(
-            node, fencing: repositories.fencing, timeout: .seconds(settings.clusterTimeout),
-            resetDelay: .seconds(watchdog?.seconds ?? 0),
-            clock: NodeClock(now: Self.now, uptime: bootTime, sleep: { try await Task.sleep(for: $0) }), logger: logger
-        ) { [program = settings.paths.guardProgram] change in
-            do { try await client.fence(change, watchdog: watchdog) } catch let error as CoveyError
-                where error.code == .unsupported
-            {
-                // An older guard may have the same version number.
-                _ = try await client.replace(by: program)
-                try await client.fence(change, watchdog: watchdog)
-            }
-        }
     }
 
     /// Nil if this node has been removed from its cluster.
@@ -358,10 +279,6 @@ package struct Daemon: Sendable {
         Timestamp(milliseconds: Int64((Date().timeIntervalSince1970 * 1000).rounded(.down)))
     }
 
-    private static let start = ContinuousClock.now
-
-    private static let uptime: @Sendable () -> Duration = { start.duration(to: .now) }
-
     /// What is said of the node where it cannot serve folders; nil where it can.
     private static func shares(_ now: Timestamp) -> Condition? {
         guard Virtiofsd.find() == nil else { return nil }
@@ -369,45 +286,6 @@ package struct Daemon: Sendable {
             type: Condition.shares, state: .no, reason: "VirtiofsdMissing",
             message: "virtiofsd is not installed, so directories cannot be shared: \(Virtiofsd.installHint)",
             since: now)
-    }
-
-    private func nodeSettings(_ certificates: [String], _ host: HostReader) -> NodeSettings {
-        var node = settings.node
-        node.cpus = host.cpus
-        node.memory = host.memory
-        node.accelerator = settings.accelerator
-        node.certificates = certificates
-        return node
-    }
-
-    private func defaultMachine(hasNetwork: Bool) -> MachineSpec {
-        var spec = MachineSpec(image: "")
-        (spec.cpus, spec.memory) = (settings.defaultCPUs, settings.defaultMemory)
-        if hasNetwork { spec.networks = [NetworkAttachment(network: Networks.defaultName)] }
-        return spec
-    }
-
-    /// What machines trust beside their image's authorities. Errors: the file cannot be read, or holds none.
-    private func guestCertificates() throws -> [String] {
-        guard let path = settings.guestAuthorities else { return [] }
-        let text = String(decoding: try readFile(path, limit: 1 << 20), as: UTF8.self)
-        let (begin, end) = ("-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----")
-        var found: [String] = []
-        var isInside = false
-        for line in text.split(separator: "\n") {
-            if line.hasPrefix(begin) {
-                found.append("")
-                isInside = true
-            }
-            guard isInside, !found.isEmpty else { continue }
-            found[found.count - 1] += line + "\n"
-            if line.hasPrefix(end) { isInside = false }
-        }
-        guard !found.isEmpty, !isInside else {
-            throw CoveyError(
-                .invalid, "\(path) contains no PEM certificate", remedy: "set guest.ca to another file")
-        }
-        return found
     }
 
     private func serverSettings(_ identity: Identity, _ host: HostReader) -> ServerSettings {
@@ -457,14 +335,4 @@ package struct Daemon: Sendable {
         return [.init(service: service)]
     }
 
-    /// Asked for what it finds anew where that may have changed: it costs a process.
-    private static func firecracker(_ reactor: Reactor, _ supervisor: any ProcessSupervisor) -> FirecrackerDriver {
-        let reader = FirecrackerFactsReader(reactor: reactor, supervisor: supervisor)
-        let facts = Remembered {
-            await reader.read()
-        } isFresh: {
-            $0.driverFacts.available || $1 < .seconds(60)
-        }
-        return FirecrackerDriver(reactor: reactor, supervisor: supervisor, facts: { await facts.value() })
-    }
 }
