@@ -30,7 +30,7 @@ extension QEMUCommandLine {
     /// The places that disks are plugged into, before any disk that is in one; their numbers are those that the guest
     /// knows them by.
     var ports: [String] {
-        (0..<plan.slots).flatMap { slot in
+        (0..<plan.slots + plan.shareSlots).flatMap { slot in
             ["-device", "pcie-root-port,id=\(Self.port(slot)),bus=pcie.0,chassis=\(slot + 1),slot=\(slot + 1)"]
         }
     }
@@ -124,10 +124,18 @@ extension QEMUCommandLine {
     /// The shared folders, after everything else: no device changes its place for them.
     var shares: [String] {
         zip(plan.shares, numbers.shares).enumerated().flatMap { index, pair in
-            [
-                "-chardev", "socket,id=share\(index),fd=\(pair.1)",
-                "-device", "vhost-user-fs-device,chardev=share\(index),tag=\(escaped(pair.0.tag))",
-            ]
+            let device = ["-device", "vhost-user-fs-device,chardev=share\(index),tag=\(escaped(pair.0.tag))"]
+            return ["-chardev", "socket,id=share\(index),fd=\(pair.1)"] + (index < plan.shareSlots ? [] : device)
+        }
+    }
+
+    /// The arguments of `device_add` for the shares that have slots.
+    var pluggedShares: [JSONValue] {
+        plan.shares.prefix(plan.shareSlots).enumerated().map { index, share in
+            .object([
+                "driver": .string("vhost-user-fs-pci"), "bus": .string(Self.port(plan.slots + index)),
+                "chardev": .string("share\(index)"), "tag": .string(share.tag),
+            ])
         }
     }
 

@@ -89,6 +89,9 @@ extension QEMUDriver {
                 try await client.load(from: state, version: version, within: deadlines.load(plan.memory))
                 if plan.state?.memory != nil { try await client.leaveMemoryOut(false) }
             }
+            for share in command.pluggedShares {
+                try await client.execute("device_add", share, within: deadlines.ready)
+            }
             let handle = MachineHandle(plan: plan, driver: .qemu, vmmVersion: version, process: process.identity)
             undo.clear()
             return QEMUMachine(handle: handle, client: client, watch: watch, pool: pool, reactor: reactor)

@@ -16,15 +16,15 @@ package enum BootTemplateProtocol {
         package let clock: Timestamp
         /// The hexadecimal digits of a seed that no other VM gets.
         package let seed: [UInt8]
-        /// How many disks the host has plugged into PCI slots.
-        package let pluggedDisks: Int
+        /// How many disks and shares the host has plugged into PCI slots.
+        package let pluggedDevices: Int
         /// Whether the VM maps the template, so that the host cannot take freed pages back.
         package let sharesMemory: Bool
 
         /// - Parameter seed: At least 32 random bytes.
-        package init(clock: Timestamp, seed: [UInt8], pluggedDisks: Int, sharesMemory: Bool) {
+        package init(clock: Timestamp, seed: [UInt8], pluggedDevices: Int, sharesMemory: Bool) {
             (self.clock, self.seed) = (clock, Array(seed.hexadecimal.utf8))
-            (self.pluggedDisks, self.sharesMemory) = (pluggedDisks, sharesMemory)
+            (self.pluggedDevices, self.sharesMemory) = (pluggedDevices, sharesMemory)
         }
 
         /// Nil if the line is incomplete or its seed too short.
@@ -33,12 +33,12 @@ package enum BootTemplateProtocol {
             let numbers = words.prefix(3).compactMap { Int64(String(decoding: $0, as: UTF8.self)) }
             guard words.count == 4, numbers.count == 3, words[3].count >= 64 else { return nil }
             (clock, seed) = (Timestamp(milliseconds: numbers[0]), Array(words[3]))
-            (pluggedDisks, sharesMemory) = (Int(numbers[1]), numbers[2] != 0)
+            (pluggedDevices, sharesMemory) = (Int(numbers[1]), numbers[2] != 0)
         }
 
         /// The bytes on the console.
         package var line: [UInt8] {
-            Array("\(clock.milliseconds) \(pluggedDisks) \(sharesMemory ? 1 : 0) ".utf8) + seed + [10]
+            Array("\(clock.milliseconds) \(pluggedDevices) \(sharesMemory ? 1 : 0) ".utf8) + seed + [10]
         }
     }
 }

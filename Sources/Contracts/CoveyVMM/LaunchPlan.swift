@@ -82,6 +82,8 @@ package struct LaunchPlan: Hashable, Sendable {
     package var state: SavedState?
     /// So many places it has that disks are plugged into while it runs; none costs nothing.
     package var slots: Int
+    /// Further slots, into which the shares are plugged after a restore: a device of theirs cannot be part of saved state.
+    package var shareSlots = 0
     /// Whether it has a device by which its guest says what it does not use, which the host takes back.
     package var givesMemoryBack = false
     /// What the guest gets in addition to ``memory``.

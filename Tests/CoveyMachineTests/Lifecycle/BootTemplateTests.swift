@@ -159,4 +159,23 @@ struct BootTemplateTests {
         try await host.ready("third")
         #expect(try await create(host, "after-restart", "--memory", "320M"))
     }
+
+    @Test("a VM with a share and a volume starts from a template, and boots if that is damaged")
+    func shares() async throws {
+        let host = try await TestHost.current()
+        let (directory, others) = ("\(host.root)-share", try files(host))
+        try makeFolder(directory)
+        defer { try? removeTree(directory) }
+        try await miss(host) { try await create(host, "s1", "--share", "\(directory):/src") }
+        #expect(try await create(host, "s2", "--share", "\(directory):/src", "--volume", "a:/a"))
+        try await host.succeed("exec", "s2", "cp", "/a/f", "/src/f")
+        #expect(try readText("\(directory)/f") == "one\n")
+        // With its old modification time, so that only the VMM notices.
+        let damage = #"cd "$1" && touch -r state time && echo x | dd of=state conv=notrunc && touch -r time state"#
+        _ = try await runScript(damage, try #require(try files(host).first { !others.contains($0) }))
+        #expect(try await !create(host, "s3", "--share", "\(directory):/src"))
+        #expect(try await host.guest("s3", "cat /src/f").text == "one\n")
+        try await host.succeed("vm", "rm", "-f", "s1", "s2", "s3")
+    }
+
 }

@@ -32,9 +32,9 @@ package struct MachineBoot {
         let devices = virtioDevices()
         if devices[.network] != nil { loadModules("/covey/network") }
         if devices[.vsock] != nil { loadModules("/covey/vsock") }
-        var pluggedDisks: Int?
+        var pluggedDevices: Int?
         if KernelArguments.own.isTemplate {
-            do throws(SystemError) { pluggedDisks = try TemplateBoot.awaitRestore() } catch {
+            do throws(SystemError) { pluggedDevices = try TemplateBoot.awaitRestore() } catch {
                 agentLog("\(error)")
                 boot.problem = CoveyError(
                     .failure, "the guest could not leave its boot template: \(error)", remedy: "start it with --cold")
@@ -46,8 +46,8 @@ package struct MachineBoot {
         do throws(SystemError) {
             try mountRoot()
             // Only now, because their slots take 120 ms to power up. A mount reports a disk that is missing.
-            if let pluggedDisks {
-                attempt { () throws(SystemError) in try TemplateBoot.bindPluggedDisks(pluggedDisks) }
+            if let pluggedDevices {
+                attempt { () throws(SystemError) in try TemplateBoot.bindPluggedDevices(pluggedDevices) }
             }
             MachineDisks.nameDevices()
             boot.timings.rootMounted = .nanoseconds(covey_since_boot())
@@ -87,7 +87,9 @@ package struct MachineBoot {
     }
 
     /// Kinds of devices, by their numbers. Source: Virtual I/O Device specification, 5.
-    enum Device: String { case network = "0x0001", disk = "0x0002", balloon = "0x0005", vsock = "0x0013" }
+    enum Device: String {
+        case network = "0x0001", disk = "0x0002", balloon = "0x0005", vsock = "0x0013", share = "0x001a"
+    }
 
     /// The kernel's name of the first device of a kind; nil where the host gave none.
     static func virtioDevice(_ kind: Device) -> String? { virtioDevices()[kind] }

@@ -11,7 +11,7 @@ enum TemplateBoot {
     private static let bus = "/sys/bus/virtio"
 
     /// Returns in a VM that was restored from the template, once it has its own entropy, clock, disks and interfaces.
-    /// The result is for ``bindPluggedDisks(_:)``.
+    /// The result is for ``bindPluggedDevices(_:)``.
     static func awaitRestore() throws(SystemError) -> Int {
         let (devices, balloons) = (try transports(of: [.disk, .network]), try transports(of: [.balloon]))
         guard !devices.isEmpty else { throw SystemError("find", "virtio-mmio disks", errno: ENODEV) }
@@ -32,15 +32,15 @@ enum TemplateBoot {
             try write(device, to: "\(transport)/bind")
             _ = probe(below: "\(transport)/\(device)")
         }
-        return resume.pluggedDisks
+        return resume.pluggedDevices
     }
 
-    /// Binds the PCI disks in the order of their slots, so that they get the same names as at a boot.
-    static func bindPluggedDisks(_ count: Int) throws(SystemError) {
+    /// Binds the PCI devices in the order of their slots, so that disks get the same names as at a boot.
+    static func bindPluggedDevices(_ count: Int) throws(SystemError) {
         defer { attempt { () throws(SystemError) in try write("1", to: "\(bus)/drivers_autoprobe") } }
         var found: [String] = []
         for index in 0..<count {
-            _ = try MachineBoot.awaitThing("\(count) disks on PCI") {
+            _ = try MachineBoot.awaitThing("\(count) devices on PCI") {
                 if found.count < count { found = PluggedDisks.paths }
                 return found.count < count ? nil : probe(below: found[index])
             }
@@ -53,7 +53,10 @@ enum TemplateBoot {
             return nil
         }
         try? write(device, to: "\(bus)/drivers_probe")
-        return fileExists("\(path)/\(device)/driver") ? device : nil
+        if fileExists("\(path)/\(device)/driver") { return device }
+        // The driver of a share is loaded by its mount.
+        let kind = (try? readText("\(bus)/devices/\(device)/device"))?.trimmed
+        return kind == MachineBoot.Device.share.rawValue ? device : nil
     }
 
     /// Gives the guest its balloon device back, once its memory is its own. Idempotent.

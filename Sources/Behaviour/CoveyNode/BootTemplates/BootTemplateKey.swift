@@ -13,7 +13,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     let tenant: String
     let driver: DriverName
     private let accelerator: Accelerator
-    private let cpus, disks, interfaces, slots: Int
+    private let cpus, disks, interfaces, slots, shares: Int
     private let memory, memoryPadding: ByteCount
     private let hasBalloon, isNested: Bool
     private let kernel, initramfs, tools: String
@@ -22,11 +22,11 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     private let bootID: String
     private let files: [FileVersion]
 
-    /// Nil for a VM with shared directories. Disks in hot-plug slots do not count. Blocks.
+    /// Nil for a VM with more shares than hot-plug slots. Disks in hot-plug slots do not count. Blocks.
     init?(_ plan: LaunchPlan, of tenant: String, driver: DriverName, on node: NodeContext) throws {
-        guard plan.shares.isEmpty, let tools = plan.disks.first(where: \.readOnly)?.path else { return nil }
+        guard plan.shares.count <= plan.slots, let tools = plan.disks.first(where: \.readOnly)?.path else { return nil }
         (self.tenant, self.driver, accelerator, bootID) = (tenant, driver, plan.accelerator, node.bootID)
-        (cpus, interfaces, slots) = (plan.cpus, plan.interfaces.count, plan.slots)
+        (cpus, interfaces, slots, shares) = (plan.cpus, plan.interfaces.count, plan.slots, plan.shares.count)
         disks = plan.disks.count { $0.slot == nil }
         (memory, memoryPadding) = (plan.memory, plan.memoryPadding)
         (hasBalloon, isNested) = (plan.givesMemoryBack, plan.nestedVirtualization)
@@ -52,6 +52,7 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
             memoryFile: node.layout.memoryFile(Self.builder, 0), consoleLog: "\(directory)/console.log",
             user: node.instance.bootTemplateUser, slots: slots)
         (plan.givesMemoryBack, plan.memoryPadding, plan.nestedVirtualization) = (hasBalloon, memoryPadding, isNested)
+        plan.shareSlots = shares
         return plan
     }
 

@@ -43,6 +43,7 @@ final class BootTemplateRestorer: Sendable {
         var restoring = plan
         restoring.state = SavedState(path: memory == nil ? saved.state : saved.devices, template: memory)
         restoring.disks.removeAll { $0.slot != nil }
+        restoring.shareSlots = plan.shares.count
         let vmm = try await driver.launch(restoring)
         do {
             guard vmm.handle.vmmVersion == template.vmmVersion, let input = vmm.handle.consoleInput else {
@@ -53,7 +54,8 @@ final class BootTemplateRestorer: Sendable {
                 try await vmm.plug(disk, into: slot, limit: disk.readOnly ? nil : plan.diskLimit)
             }
             let resume = BootTemplateProtocol.Resume(
-                clock: node.clock.now(), seed: node.makeSeed(), pluggedDisks: plan.disks.count - restoring.disks.count,
+                clock: node.clock.now(), seed: node.makeSeed(),
+                pluggedDevices: plan.disks.count - restoring.disks.count + plan.shares.count,
                 sharesMemory: memory != nil)
             // The pipe keeps the line until the guest runs, also if this daemon dies first.
             try await node.pool.run {
@@ -71,7 +73,10 @@ final class BootTemplateRestorer: Sendable {
     /// Nil if the VM is to copy the template.
     private func sharedMemory(of template: BootTemplate, for plan: LaunchPlan) async throws -> SharedDescriptor? {
         let left = try await node.pool.run { [memoryLeft] in try memoryLeft() }
-        guard plan.memory <= Self.largestSharing, left.map({ $0 >= plan.memory.costWithTemplate }) ?? true else {
+        // virtiofsd has to map the memory too.
+        guard plan.shares.isEmpty, plan.memory <= Self.largestSharing,
+            left.map({ $0 >= plan.memory.costWithTemplate }) ?? true
+        else {
             return nil
         }
         let size = ByteCount(plan.memory.bytes + plan.memoryPadding.bytes)

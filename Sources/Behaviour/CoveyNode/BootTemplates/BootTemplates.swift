@@ -26,6 +26,8 @@ final class BootTemplates: Sendable {
         var booting: Set<MachineID> = []
     }
 
+    /// Marks an error as a template's own.
+    static let resource = ResourceReference("template", "boot")
     /// How long a build waits, at least and at most, so that the starts that missed have the CPUs to themselves.
     private static let (delay, longestDelay) = (Duration.seconds(3), Duration.seconds(120))
     /// How long a failed build is not repeated.
@@ -51,6 +53,12 @@ final class BootTemplates: Sendable {
             let error = CoveyError.wrapping(thrown)
             // After these a VMM may be left, which only the caller can recover from.
             if [.outcomeUnknown, .unavailable, .deadline, .cancelled].contains(error.code) { throw error }
+            guard plan.shares.isEmpty else {
+                // virtiofsd exits with its first VMM, so the whole start is repeated.
+                discard(template)
+                throw CoveyError(
+                    .unavailable, "the boot template could not be restored", resource: Self.resource, cause: error)
+            }
             let vmm = try await driver.launch(plan)
             // The VM boots, so the fault was the template's.
             node.logger.warning("boot template discarded", metadata: ["error": "\(error)"])

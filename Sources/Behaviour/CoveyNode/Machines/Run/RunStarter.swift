@@ -148,7 +148,7 @@ final class RunStarter {
         let launched: LaunchedVMM
         do {
             launched = try await templateStart.launch(launch, on: driver)
-        } catch let error as CoveyError {
+        } catch let error as CoveyError where error.resource != BootTemplates.resource {
             throw try await shares.explain(error, launch.plan.shares)
         }
         let vmm = launched.vmm
