@@ -7,8 +7,9 @@ package import CoveyModel
 package enum BootTemplateProtocol {
     /// The kernel argument that asks for this.
     package static let kernelArgument = "covey.template=1"
-    /// Agents that do not know the argument never print it.
-    package static let ready = "boot template: waiting for the host"
+    /// Agents that do not know the argument never print it. The programs are replaced before the daemon restarts, so the
+    /// two sides can be of different releases: e13992a prints and looks for this without the version.
+    package static let ready = "boot template: waiting for the host, version 2"
 
     /// What a restored guest is told.
     package struct Resume: Hashable, Sendable {
@@ -27,9 +28,10 @@ package enum BootTemplateProtocol {
             (self.pluggedDevices, self.sharesMemory) = (pluggedDevices, sharesMemory)
         }
 
-        /// Nil if the line is incomplete or its seed too short.
+        /// Nil if the line is incomplete or its seed too short. The line of e13992a has only the time and the seed.
         package init?(line: [UInt8]) {
-            let words = line.split { $0 <= UInt8(ascii: " ") }
+            var words = line.split { $0 <= UInt8(ascii: " ") }
+            if words.count == 2 { words.insert(contentsOf: [[UInt8(ascii: "0")], [UInt8(ascii: "0")]], at: 1) }
             let numbers = words.prefix(3).compactMap { Int64(String(decoding: $0, as: UTF8.self)) }
             guard words.count == 4, numbers.count == 3, words[3].count >= 64 else { return nil }
             (clock, seed) = (Timestamp(milliseconds: numbers[0]), Array(words[3]))
