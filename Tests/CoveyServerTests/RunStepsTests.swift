@@ -1,6 +1,7 @@
 import CoveyClient
 import CoveyModel
 import CoveyRepositories
+import CoveyTesting
 import Testing
 
 @Suite(.timeLimit(.minutes(5))) struct RunStepsTests {
@@ -60,6 +61,35 @@ import Testing
                 try await records.operations.updateStatus(creation.metadata.id) { $0.state = .succeeded }
                 #expect(try await made.subject.spec.volumeIDs == [id])
             }
+        }
+    }
+
+    @Test("no blank volume shadows an unfinished one that is named by its id, and none is left on a node that is down")
+    func noStrayVolume() async throws {
+        try await TestCluster.with { cluster in
+            try await cluster.addBase()
+            let records = cluster.repositories
+            let copy = try await records.volumes.create(
+                .standard, name: "copy", spec: VolumeSpec(size: .mebibytes(64)), node: cluster.hosts[0].id,
+                requestID: "copy")
+            try await records.operations.updateStatus(copy.operation.metadata.id) { $0.state = .cancelled }
+            let down = NodeID(high: 1, low: 2)
+            try await records.nodes.claim("down", for: down)
+            try await records.nodes.register(.simulated("down", id: down))
+            let byID = request(volumes: [VolumeMount(volume: copy.volume.metadata.id.tail(8), path: "/data")])
+            var elsewhere = request("busybox", volumes: [VolumeMount(volume: "new", path: "/data")])
+            elsewhere.placement.node = "down"
+            for (request, cause) in [
+                (byID, "\(copy.operation.metadata.id) was cancelled"), (elsewhere, "node down is down"),
+            ] {
+                let error = await failure {
+                    try await cluster.local {
+                        try await $0.machines.create(request, steps: RunSteps(createsVolumes: true))
+                    }
+                }
+                #expect(error?.message.contains(cause) == true, "\(error as Any)")
+            }
+            #expect(try await records.volumes.list().items.map(\.metadata.name) == ["copy"])
         }
     }
 

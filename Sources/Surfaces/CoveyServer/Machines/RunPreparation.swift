@@ -44,11 +44,12 @@ struct RunPreparation: Sendable {
             if !program.arguments.isEmpty { request.program = program }
         }
         for name in missing where !request.dryRun {
-            try await createVolume(name, on: MachineRequest(request).placement.node)
+            try await provideVolume(name, on: MachineRequest(request).placement.node)
         }
         return request
     }
 
+    /// Also those that are not ready yet, as when the request is repeated after a restart of the daemon.
     private func missingVolumes(of request: Request) async throws -> [String] {
         var missing: [String] = []
         guard !request.volumes.isEmpty else { return missing }
@@ -95,24 +96,34 @@ struct RunPreparation: Sendable {
         return try await repositories.images.get(image.metadata.id).status.configuration
     }
 
-    private func createVolume(_ name: String, on node: String?) async throws {
+    /// An existing volume is only awaited: it may be named by its id, which a new volume of that name would shadow.
+    private func provideVolume(_ name: String, on node: String?) async throws {
+        let repositories = context.repositories
+        guard let volume = try await ifFound({ try await repositories.volumes.get(tenant, name) }) else {
+            return try await finish(createVolume(name, on: node))
+        }
+        if let creation = try await repositories.operations.latest(.createVolume, target: "\(volume.metadata.id)") {
+            try await finish(creation)
+        }
+    }
+
+    private func createVolume(_ name: String, on node: String?) async throws -> Operation {
         let request = Covey_V1_CreateVolumeRequest.with { ($0.tenant, $0.name) = ("\(tenant)", name) }
-        var host = context.settings.node
-        if let node { host = try await context.repositories.nodes.get(named: node).metadata.id }
-        do {
-            let created = try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
-                try await context.repositories.volumes.create(
-                    tenant, name: name, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4), node: host,
-                    requestID: context.requestID(""))
+        return try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
+            var host = context.settings.node
+            if let node {
+                host = try await context.repositories.nodes.get(named: node).metadata.id
+                guard try await context.repositories.nodes.present().union([context.settings.node]).contains(host)
+                else {
+                    throw CoveyError(
+                        .unavailable, "volume \(name) cannot be created: node \(node) is down",
+                        remedy: "start that node's daemon, or use another --node")
+                }
             }
-            try await finish(created.operation)
-        } catch let error as CoveyError where error.code == .conflict {
-            // Another request, or this one before the daemon restarted, is creating it.
-            let id = try await context.repositories.volumes.get(tenant, name).metadata.id
-            guard let other = try await context.repositories.operations.latest(.createVolume, target: "\(id)") else {
-                throw error
-            }
-            try await finish(other)
+            return try await context.repositories.volumes.create(
+                tenant, name: name, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4), node: host,
+                requestID: context.requestID("")
+            ).operation
         }
     }
 
