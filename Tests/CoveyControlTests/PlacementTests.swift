@@ -218,8 +218,7 @@ private struct Fixture: Sendable {
         let (new, begun) = (
             try await fixture.create("new", on: nodeID(2)), try await fixture.create("begun", on: nodeID(2))
         )
-        _ = try await machines.writer(for: begun.machine.metadata.id, on: nodeID(2)).runs.begin(
-            begun.machine.metadata.id)
+        _ = try await machines.writer(for: begun.machine.metadata.id, on: nodeID(2)).beginRun(slots: 0, keeping: nil)
         _ = try await fixture.store.transact(Transaction(success: [.delete("presence/\(nodeID(2))")]))
         try await fixture.running {
             for try await _ in machines.watch() where try await fixture.status("new").node == nodeID(1) { break }
@@ -227,7 +226,7 @@ private struct Fixture: Sendable {
         #expect(try await fixture.status("begun").node == nodeID(2))
         #expect(try await fixture.repositories.operations.get(new.operation.metadata.id).spec.node == nodeID(1))
         await #expect(throws: MachineRebound.self) {
-            try await machines.writer(for: new.machine.metadata.id, on: nodeID(2)).runs.begin(new.machine.metadata.id)
+            try await machines.writer(for: new.machine.metadata.id, on: nodeID(2)).beginRun(slots: 0, keeping: nil)
         }
     }
 

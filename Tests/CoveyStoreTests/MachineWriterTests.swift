@@ -40,7 +40,7 @@ private final class RacingStore: StoreWrapper {
         case .status: try await writer.updateStatus { $0.phase = .scheduled }
         case .spec: try await writer.updateSpec { $0.deleting = true }
         case .operation: try await writer.operations.updateStatus(creation) { $0.state = .succeeded }
-        case .run: _ = try await writer.runs.begin(id)
+        case .run: _ = try await writer.beginRun(slots: 0, keeping: nil)
         case .removal: try await writer.remove()
         }
     }
@@ -84,7 +84,7 @@ private final class RacingStore: StoreWrapper {
 
     @Test("the old node sees a rebound VM as removed, and can remove its own run record")
     func watch() async throws {
-        let run = try await writer.runs.begin(id).run
+        let run = try await writer.beginRun(slots: 0, keeping: nil).run
         let changes = fixture.machines.watch(node: fixture.node).makeAsyncIterator()
         _ = try await changes.next()
         try await rebind()

@@ -330,9 +330,9 @@ final class SimulatedNode: @unchecked Sendable {
         vmms[id] = nil
         try await writer.removeRun(machine.status.runGeneration)
         guard try await writer.reserve() else { return }
-        let generation = try await writer.runs.begin(id).run.generation
+        let generation = try await writer.beginRun(slots: 0, keeping: nil).run.generation
         launch(machine, generation: generation)
-        _ = try await writer.runs.markRunning(id, generation: generation) { status in
+        try await writer.markRunning(generation) { status in
             (status.phase, status.lastEnd) = (.running, nil)
             (status.observedStart, status.observedRestart) = (machine.spec.startRequest, machine.spec.restartRequest)
             Self.guarded(machine)(&status)

@@ -31,8 +31,6 @@ package struct MachineWriter: Sendable {
     package var snapshots: Snapshots { Snapshots(core) }
     /// Volumes, fenced by this VM's binding.
     package var volumes: Volumes { Volumes(core) }
-    /// Runs, fenced by this VM's binding.
-    package var runs: Runs { Runs(core) }
 
     /// Moves, fenced by this VM's binding.
     package var moves: Moves { Moves(core: core) }
