@@ -110,6 +110,7 @@ extension Daemon {
         return Heartbeat(
             node, fencing: repositories.fencing, timeout: .seconds(settings.clusterTimeout),
             resetDelay: .seconds(watchdog?.seconds ?? 0),
+            // The heartbeat's real clock, on the time base of the guard's fence deadline.
             clock: NodeClock(now: Self.now, uptime: bootTime, sleep: { try await Task.sleep(for: $0) }), logger: logger
         ) { [program = settings.paths.guardProgram] change in
             do { try await client.fence(change, watchdog: watchdog) } catch let error as CoveyError
@@ -165,7 +166,7 @@ extension Daemon {
         return found
     }
 
-    /// Asked for what it finds anew where that may have changed: it costs a process.
+    /// Its facts are cached, because reading them starts a process.
     private static func firecracker(_ reactor: Reactor, _ supervisor: any ProcessSupervisor) -> FirecrackerDriver {
         let reader = FirecrackerFactsReader(reactor: reactor, supervisor: supervisor)
         let facts = Remembered {

@@ -32,7 +32,7 @@ actor Follower<Subject: Sendable> {
         self.read = read
     }
 
-    /// Waits for the next change. After an error it goes on where it was.
+    /// Waits for the next change. After an error it resumes at the same event.
     func next() async throws -> Change<Subject> {
         while true {
             if let (key, written) = touched.first {

@@ -20,7 +20,7 @@ extension MachineClient {
         return try await client.mutate { try await rpc.suspend(request, options: options) }
     }
 
-    /// Asks for its CPUs to go on, or for a suspended one to come back.
+    /// Resumes a paused or suspended VM.
     package func resume(
         _ name: String, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {

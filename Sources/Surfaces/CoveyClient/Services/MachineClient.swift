@@ -189,6 +189,7 @@ package struct MachineClient: ServiceClient {
         try await withThrowingTaskGroup(of: VirtualMachine?.self) { group in
             group.addTask { try await client.reconnecting { try await watchUntil(id, until: holds) } }
             group.addTask {
+                // This is the deadline; the end of the watch cancels it.
                 try await Task.sleep(for: limit)
                 throw CoveyError(.deadline, "timed out after \(limit.text)")
             }
