@@ -55,7 +55,8 @@ class Client:
         self.headers = {"Authorization": f"Bearer {token}"}
 
     def call(self, method: str, path: str, body: Any = None) -> bytes:
-        self.connection.request(method, f"/v1/{path}", body and json.dumps(body).encode(), self.headers)
+        encoded = json.dumps(body).encode() if isinstance(body, dict) else body
+        self.connection.request(method, f"/v1/{path}", encoded, self.headers)
         response = self.connection.getresponse()
         content = response.read()
         if response.status != 200:
@@ -84,6 +85,7 @@ def with_vms(programs: str, count: int) -> Iterator[Client]:
     with create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     with mock.patch.dict(os.environ, UNLIMITED, COVEY_HTTP_LISTEN=f"127.0.0.1:{port}"), Daemon(programs) as daemon:
+        daemon.run("tenant", "set", "default", "--allow", "none")
         token = daemon.run("token", "create", "bench", "--role", "operator").strip()
 
         def create(number: int) -> None:

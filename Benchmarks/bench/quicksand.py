@@ -22,12 +22,14 @@ PORT = 7480
 
 
 def quicksand(_: None, rounds: int, programs: str) -> list[Figure]:
-    """An exec, and a snapshot and a restore each with the next exec, over HTTP. Reference: Quicksand's Python API."""
+    """Over HTTP: an exec, a snapshot and a restore each with the next exec, and a write and a read of 10 MB.
+    Reference: Quicksand's Python API."""
     settings = {"COVEY_HTTP_LISTEN": f"127.0.0.1:{PORT}", "COVEY_MACHINE_MEMORY": "512M", "QUICKSAND_AUTO_INSTALL": "0"}
     with mock.patch.dict(os.environ, settings | UNLIMITED), default_daemon(programs) as daemon:
         tools = f"{daemon.folder}/tools"
         subprocess.run([sys.executable, "-m", "venv", tools], check=True)
         subprocess.run([f"{tools}/bin/pip", "install", "-q", "--disable-pip-version-check", *PACKAGES], check=True)
+        daemon.run("tenant", "set", "default", "--allow", "none")
         daemon.start("vm")
         output = subprocess.check_output(
             [*daemon.enter, f"{tools}/bin/python", "-m", __name__, str(rounds)],
@@ -39,7 +41,7 @@ def quicksand(_: None, rounds: int, programs: str) -> list[Figure]:
     times = json.loads(output.splitlines()[-1])
     return [
         against(f"quicksand-{step}", times[f"our {step}"], times[f"their {step}"], "ms", "Quicksand", goal="1.0")
-        for step in ("exec", "snapshot", "restore")
+        for step in ("exec", "snapshot", "restore", "write", "read")
     ]
 
 
@@ -89,6 +91,18 @@ async def measure(rounds: int, token: str) -> dict[str, list[float]]:
                         await theirs(name)
                     if (await sandbox.execute("true")).exit_code != 0:
                         raise SystemExit(f"error: Quicksand's guest does not respond after the {step}")
+        content = os.urandom(5_000_000).hex().encode()
+        for _ in range(rounds):
+            with timed("our write"):
+                Client(PORT, token).call("PUT", "vms/vm/file?path=/root/data", content)
+            with timed("their write"):
+                await sandbox.execute("cat > /root/data", stdin=content)
+            with timed("our read"):
+                our_copy = Client(PORT, token).call("GET", "vms/vm/file?path=/root/data")
+            with timed("their read"):
+                their_copy = (await sandbox.execute("cat /root/data")).stdout.encode()
+            if not our_copy == their_copy == content:
+                raise SystemExit("error: a guest returned another file than it was given")
     return times
 
 
