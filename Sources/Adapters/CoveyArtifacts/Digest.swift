@@ -47,7 +47,7 @@ struct Digest {
             if data < 0, errno == ENXIO { break }
             guard data >= 0 else { throw SystemError("lseek", path) }
             offset = Int64(data - data % block)
-            let bytes = try SparseCopy.read(file.raw, at: offset, count: block)
+            let bytes = try readBytes(file.raw, at: Int(offset), count: block, "a file")
             if memcmp(bytes, zeros, bytes.count) != 0 {
                 withUnsafeBytes(of: offset.bigEndian) { digest.update($0) }
                 bytes.withUnsafeBytes { digest.update($0) }

@@ -69,7 +69,7 @@ struct SavedRun: Hashable, Sendable {
                 .failure, "Firecracker saved \(memory) bytes of memory and \(run.state) bytes of device state")
         }
         try copy(source.raw, from: 0, to: file.raw, at: memory, count: run.state, path)
-        try write(run.trailer, to: file.raw, at: memory + run.state, path)
+        try writeAll(file.raw, run.trailer, at: Int(memory + run.state), path)
         return run
     }
 
@@ -83,20 +83,8 @@ struct SavedRun: Hashable, Sendable {
             let wanted = Int(min(Int64(buffer.count), count - done))
             let got = try check("pread", path) { pread(source, &buffer, wanted, Int(offset + done)) }
             guard got > 0 else { throw CoveyError(.corrupt, "\(path) is truncated") }
-            try write(buffer[..<got], to: target, at: place + done, path)
+            try writeAll(target, Array(buffer[..<got]), at: Int(place + done), path)
             done += Int64(got)
-        }
-    }
-
-    private static func write(
-        _ bytes: some Collection<UInt8>, to file: Int32, at place: Int64, _ path: String
-    ) throws {
-        var rest = Array(bytes)
-        var place = place
-        while !rest.isEmpty {
-            let put = try check("pwrite", path) { pwrite(file, rest, rest.count, Int(place)) }
-            rest.removeFirst(put)
-            place += Int64(put)
         }
     }
 

@@ -209,15 +209,7 @@ struct PageWriter {
     }
 
     mutating func flush() throws {
-        var done = 0
-        while done < buffer.count {
-            let (from, place) = (done, start + done)
-            done += try buffer.withUnsafeBytes { bytes in
-                try check("pwrite", GuestMemory.subject) {
-                    pwrite(file.raw, bytes.baseAddress?.advanced(by: from), bytes.count - from, place)
-                }
-            }
-        }
+        try writeAll(file.raw, buffer, at: start, GuestMemory.subject)
         buffer.removeAll(keepingCapacity: true)
     }
 }

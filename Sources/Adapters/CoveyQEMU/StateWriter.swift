@@ -72,14 +72,7 @@ struct StateWriter {
 
     private mutating func flush() throws {
         try cancellation.check()
-        var done = 0
-        while done < buffer.count {
-            done += try buffer.withUnsafeBytes { bytes in
-                try check("pwrite", GuestMemory.subject) {
-                    pwrite(file.raw, bytes.baseAddress?.advanced(by: done), bytes.count - done, place + done)
-                }
-            }
-        }
+        try writeAll(file.raw, buffer, at: place, GuestMemory.subject)
         place += buffer.count
         buffer.removeAll(keepingCapacity: true)
     }

@@ -92,17 +92,9 @@ package enum FileCopy {
     private static func copyBytes(
         _ from: Int32, _ to: Int32, _ position: Int64, _ count: Int, _ target: String
     ) throws -> Int {
-        var buffer = [UInt8](repeating: 0, count: count)
-        let got = try check("pread", target) { pread(from, &buffer, count, off_t(position)) }
-        guard got > 0 else { throw SystemError("pread", target, errno: EIO) }
-        var put = 0
-        while put < got {
-            put += try buffer.withUnsafeBytes { bytes in
-                try check("pwrite", target) {
-                    pwrite(to, bytes.baseAddress.map { $0 + put }, got - put, off_t(position) + off_t(put))
-                }
-            }
-        }
-        return got
+        let bytes = try readBytes(from, at: Int(position), count: count, target)
+        guard !bytes.isEmpty else { throw SystemError("pread", target, errno: EIO) }
+        try writeAll(to, bytes, at: Int(position), target)
+        return bytes.count
     }
 }

@@ -68,7 +68,7 @@ struct GrowthPatch: Sendable {
     /// Patches a raw file or block device that holds the image, durably.
     func apply(to path: String) throws {
         let disk = try openFile(path, .writeOnly)
-        for block in blocks { try OverlayDisks.put(disk.raw, path, block.bytes, at: block.offset) }
+        for block in blocks { try writeAll(disk.raw, block.bytes, at: block.offset, path) }
         try check("fdatasync", path) { fdatasync(disk.raw) }
     }
 
@@ -100,17 +100,8 @@ struct GrowthPatch: Sendable {
 
     /// Bytes of a file, with zeros beyond its end.
     private static func read(_ file: Int32, at offset: Int, count: Int) throws -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: count)
-        var done = 0
-        while done < count {
-            let got = try bytes.withUnsafeMutableBytes { buffer in
-                try check("pread", "an image") {
-                    pread(file, buffer.baseAddress.map { $0 + done }, count - done, off_t(offset + done))
-                }
-            }
-            if got == 0 { break }
-            done += got
-        }
+        var bytes = try readBytes(file, at: offset, count: count, "an image")
+        bytes += repeatElement(0, count: count - bytes.count)
         return bytes
     }
 }

@@ -97,17 +97,10 @@ package struct OverlayDisks: RootDiskStore {
         let file = try openFile(path, [.readWrite, .noFollow])
         // What lies behind the table is no entry: where QEMU has moved it, that may be anything.
         let tail = overlay.newEntries(size: ByteCount(size))
-        try put(file.raw, path, tail.bytes, at: tail.offset)
+        try writeAll(file.raw, tail.bytes, at: tail.offset, path)
         try check("fdatasync", path) { fdatasync(file.raw) }
-        try put(file.raw, path, bytes, at: Qcow2Overlay.sizeOffset)
+        try writeAll(file.raw, bytes, at: Qcow2Overlay.sizeOffset, path)
         try check("fdatasync", path) { fdatasync(file.raw) }
-    }
-
-    static func put(_ file: Int32, _ path: String, _ bytes: [UInt8], at offset: Int) throws {
-        let put = try bytes.withUnsafeBytes { buffer in
-            try check("pwrite", path) { pwrite(file, buffer.baseAddress, buffer.count, off_t(offset)) }
-        }
-        guard put == bytes.count else { throw SystemError("pwrite", path, errno: ENOSPC) }
     }
 
     static func write(_ overlay: Qcow2Overlay, to path: String) throws {
@@ -115,7 +108,7 @@ package struct OverlayDisks: RootDiskStore {
         let temporary = temporary(path)
         do {
             let file = try openFile(temporary, [.writeOnly, .create, .truncate, .noFollow])
-            for part in layout.parts { try put(file.raw, temporary, part.bytes, at: part.offset) }
+            for part in layout.parts { try writeAll(file.raw, part.bytes, at: part.offset, temporary) }
             try check("ftruncate", temporary) { ftruncate(file.raw, off_t(layout.length)) }
             // A list that names it is durable at once.
             try check("fdatasync", temporary) { fdatasync(file.raw) }

@@ -46,7 +46,7 @@ package struct Ext4Resizer: FileSystemResizer {
         let size = try FileFacts(path).size
         guard size == ByteCount.defaultRootDisk.bytes else { return nil }
         let file = try openFile(path, [.readOnly, .noFollow])
-        let superblock = try SparseCopy.read(file.raw, at: 1024, count: 1024)
+        let superblock = try readBytes(file.raw, at: 1024, count: 1024, "a file")
         func field(_ offset: Int) -> Int64 {
             superblock.withUnsafeBytes { Int64($0.number(UInt32.self, at: offset) ?? 0) }
         }

@@ -7,23 +7,6 @@ enum SparseCopy {
     private static let block = 1 << 16
     private static let piece = 1 << 20
 
-    /// Bytes of an open file; fewer at its end.
-    static func read(_ descriptor: Int32, at offset: Int64, count: Int) throws(SystemError) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: count)
-        var got = 0
-        while got < count {
-            let done = got
-            let more = bytes.withUnsafeMutableBytes { buffer in
-                pread(descriptor, buffer.baseAddress.map { $0 + done }, count - done, off_t(offset) + off_t(done))
-            }
-            if more < 0 && errno == EINTR { continue }
-            guard more >= 0 else { throw SystemError("pread", "a file") }
-            if more == 0 { break }
-            got += more
-        }
-        return Array(bytes.prefix(got))
-    }
-
     /// Copies a file.
     static func file(_ source: String, to target: String) throws {
         let size = try FileFacts(source).size
@@ -39,7 +22,7 @@ enum SparseCopy {
         var done: Int64 = 0
         while done < count {
             try cancellation.check()
-            let bytes = try read(input.raw, at: offset + done, count: Int(min(Int64(piece), count - done)))
+            let bytes = try readBytes(input.raw, at: Int(offset + done), count: min(piece, Int(count - done)), source)
             guard !bytes.isEmpty else {
                 throw CoveyError(.corrupt, "a disk is truncated", remedy: "fetch or copy it again")
             }
@@ -69,14 +52,7 @@ enum SparseCopy {
                 let part = UnsafeRawBufferPointer(rebasing: rest.prefix(block))
                 if !isZero(part) {
                     written += Int64(part.count)
-                    var put = 0
-                    while put < part.count {
-                        put += try check("pwrite", path) {
-                            pwrite(
-                                file.raw, part.baseAddress.map { $0 + put }, part.count - put,
-                                off_t(offset) + off_t(put))
-                        }
-                    }
+                    try writeAll(file.raw, part, at: Int(offset), path)
                 }
                 offset += Int64(part.count)
                 rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(part.count))

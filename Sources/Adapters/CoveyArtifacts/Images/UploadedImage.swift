@@ -206,7 +206,7 @@ struct UploadedImage {
         let part = try await pool.run { _ -> PartitionTable.Partition? in
             let opened = try openFile(file, [.readOnly, .noFollow])
             return try table.partitions.filter { part in
-                let head = try SparseCopy.read(opened.raw, at: part.offset, count: Ext4Superblock.needed)
+                let head = try readBytes(opened.raw, at: Int(part.offset), count: Ext4Superblock.needed, "a file")
                 return head.withUnsafeBytes { Ext4Superblock.recognises($0) }
             }.max { $0.size < $1.size }
         }

@@ -165,17 +165,8 @@ struct ELFFile: ~Copyable {
     private func read(at offset: UInt64, count: UInt64) throws -> [UInt8] {
         let (end, overflow) = offset.addingReportingOverflow(count)
         guard !overflow, end <= size, count <= 2 << 20 else { throw damaged("it is truncated") }
-        var bytes = [UInt8](repeating: 0, count: Int(count))
-        var got = 0
-        while got < bytes.count {
-            let more = try bytes.withUnsafeMutableBytes { buffer in
-                try check("pread", subject) {
-                    pread(file.raw, buffer.baseAddress.map { $0 + got }, buffer.count - got, off_t(offset) + off_t(got))
-                }
-            }
-            if more == 0 { throw damaged("it is truncated") }
-            got += more
-        }
+        let bytes = try readBytes(file.raw, at: Int(offset), count: Int(count), subject)
+        guard bytes.count == count else { throw damaged("it is truncated") }
         return bytes
     }
 

@@ -140,13 +140,7 @@ final class Unpacker {
                 guard offset >= 0, offset + Int64(piece.count) <= entry.size else {
                     throw corrupt(layer, "has more data for \(path.text) than its header declares")
                 }
-                var written = 0
-                while written < piece.count {
-                    let rest = UnsafeRawBufferPointer(rebasing: piece[written...])
-                    written += try check("pwrite", path.text) {
-                        pwrite(file.raw, rest.baseAddress, rest.count, off_t(offset) + written)
-                    }
-                }
+                try writeAll(file.raw, piece, at: Int(offset), path.text)
                 end = max(end, offset + Int64(piece.count))
                 tick()
             }

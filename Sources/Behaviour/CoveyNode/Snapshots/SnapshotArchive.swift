@@ -158,13 +158,7 @@ enum SnapshotArchive {
                 try cancellation.check()
                 let bytes = try whole { try reader.data(limit: part.offset + part.length - place) }
                 digest.add(bytes)
-                var put = 0
-                while put < bytes.count {
-                    let rest = UnsafeRawBufferPointer(rebasing: bytes[put...])
-                    put += try check("pwrite", path) {
-                        pwrite(file.raw, rest.baseAddress, rest.count, off_t(place) + off_t(put))
-                    }
-                }
+                try writeAll(file.raw, bytes, at: Int(place), path)
                 place += Int64(bytes.count)
             }
         }
