@@ -9,16 +9,7 @@ extension CloudHypervisorDriver {
                 .unsupported, "\(self.binary ?? HostCheck.name) is not installed", remedy: "use --driver qemu")
         }
         try Self.check(plan)
-        let undo = UndoList()
-        do {
-            return try await start(plan, binary, undo)
-        } catch {
-            // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
-            let failures = await Task { await undo.run() }.value
-            var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "rollback failed: \($0)" }
-            throw error
-        }
+        return try await UndoList.undoingOnFailure { try await start(plan, binary, $0) }
     }
 
     /// What a plan must not ask. Errors: ``ErrorCode/invalid``, ``ErrorCode/unsupported``.

@@ -108,24 +108,3 @@ struct LaunchFiles: Sendable {
         }
     }
 }
-
-/// Taps of the network namespace that the calling thread is in.
-enum Tap {
-    /// Opens a tap by its name. Blocks. Errors: ``ErrorCode/notFound`` where there is none, ``ErrorCode/conflict``
-    /// where another program has it.
-    static func open(_ name: String) throws(CoveyError) -> FileDescriptor {
-        do throws(SystemError) {
-            return FileDescriptor(owning: try check("TUNSETIFF", name) { covey_open_tap(name) })
-        } catch {
-            switch error.errno {
-            case ENODEV:
-                throw CoveyError(.notFound, "the VM's tap device \(name) is gone", retryable: true)
-            case EBUSY:
-                throw CoveyError(
-                    .conflict, "another process has the tap device \(name) open",
-                    remedy: "find that process with ip tuntap show, and stop it")
-            case _: throw error.coveyError.with(context: "the VM's network interface cannot be opened")
-            }
-        }
-    }
-}

@@ -10,16 +10,7 @@ extension FirecrackerDriver {
                 remedy: "install firecracker \(FirecrackerVersion.oldest) or later in PATH, or use --driver qemu")
         }
         try Self.check(plan)
-        let undo = UndoList()
-        do {
-            return try await start(plan, binary, undo)
-        } catch {
-            // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
-            let failures = await Task { await undo.run() }.value
-            var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "rollback failed: \($0)" }
-            throw error
-        }
+        return try await UndoList.undoingOnFailure { try await start(plan, binary, $0) }
     }
 
     /// Devices have the interrupts 5 to 23, of which VMGenID and VMClock take one each.

@@ -10,16 +10,7 @@ extension QEMUDriver {
                 remedy: "apt-get install qemu-system-x86")
         }
         try Self.check(plan)
-        let undo = UndoList()
-        do {
-            return try await start(plan, binary, undo)
-        } catch {
-            // Undone in a task of its own, awaited here, since the caller's may have been cancelled.
-            let failures = await Task { await undo.run() }.value
-            var error = CoveyError.wrapping(error)
-            error.causes += failures.map { "rollback failed: \($0)" }
-            throw error
-        }
+        return try await UndoList.undoingOnFailure { try await start(plan, binary, $0) }
     }
 
     /// So many ports a machine gets: each costs an emulated guest some 20 ms at every boot.

@@ -1,3 +1,4 @@
+internal import CoveyValues
 internal import Synchronization
 
 /// What takes back the steps that were done, registered before each.
@@ -6,6 +7,16 @@ package final class UndoList: Sendable {
 
     /// A list without steps.
     package init() {}
+
+    /// Runs `body`, and undoes its steps if it throws, even if the task is cancelled.
+    package static func undoingOnFailure<T>(_ body: (UndoList) async throws -> T) async throws -> T {
+        let undo = UndoList()
+        do { return try await body(undo) } catch {
+            var error = CoveyError.wrapping(error)
+            error.causes += await Task { await undo.run() }.value.map { "rollback failed: \($0)" }
+            throw error
+        }
+    }
 
     /// Registers the undo of the next step; it must be harmless where the step did nothing.
     package func add(_ step: @escaping @Sendable () async throws -> Void) { steps.withLock { $0.append(step) } }

@@ -79,21 +79,7 @@ extension UInt64 {
     }
 }
 
-extension Identifier: Codable {
-    package init(from decoder: any Decoder) throws {
-        let container = try decoder.singleValueContainer()
-        let text = try container.decode(String.self)
-        guard let value = Identifier(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is not a UUID")
-        }
-        self = value
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(description)
-    }
-}
+extension Identifier: TextCoded {}
 
 /// Makes ids. Tests give their own.
 package struct IdentifierSource: Sendable {
@@ -121,7 +107,7 @@ package struct IdentifierSource: Sendable {
 }
 
 /// Eight hex digits that a daemon root makes at its first start; they stand in the names of its host objects.
-package struct InstanceID: Hashable, Codable, Sendable, CustomStringConvertible {
+package struct InstanceID: Hashable, Codable, Sendable, TextCoded {
     /// The eight lower-case hex digits.
     package let description: String
 
@@ -135,19 +121,5 @@ package struct InstanceID: Hashable, Codable, Sendable, CustomStringConvertible 
     package init(random: UInt32) {
         let text = String(random, radix: 16)
         description = String(repeating: "0", count: 8 - text.count) + text
-    }
-
-    package init(from decoder: any Decoder) throws {
-        let container = try decoder.singleValueContainer()
-        let text = try container.decode(String.self)
-        guard let value = InstanceID(text) else {
-            throw DecodingError.dataCorruptedError(in: container, debugDescription: "\(text) is not an instance ID")
-        }
-        self = value
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(description)
     }
 }

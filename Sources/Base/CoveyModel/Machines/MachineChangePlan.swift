@@ -79,12 +79,6 @@ package struct MachineChangePlan: Hashable, Sendable {
             remedy: "stop it first: covey vm stop \(name)", resource: ResourceReference("vm", name))
     }
 
-    /// Whether the node still has something to do for what applies at once.
-    package var awaitsNode: Bool {
-        guard status.phase == .running else { return false }
-        return fields.contains { $0.applies == .now && $0.isNodes }
-    }
-
     private mutating func add(
         _ field: String, _ from: String?, _ to: String?, _ moment: (ChangeMoment, String?) = (.now, nil)
     ) {

@@ -66,22 +66,7 @@ package enum RestartPolicy: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-extension RestartPolicy: Codable {
-    package init(from decoder: any Decoder) throws {
-        let container = try decoder.singleValueContainer()
-        let text = try container.decode(String.self)
-        guard let value = RestartPolicy(text) else {
-            throw DecodingError.dataCorruptedError(
-                in: container, debugDescription: "\(text) is not a valid restart policy")
-        }
-        self = value
-    }
-
-    package func encode(to encoder: any Encoder) throws {
-        var container = encoder.singleValueContainer()
-        try container.encode(description)
-    }
-}
+extension RestartPolicy: TextCoded {}
 
 /// A program to run in a guest.
 package struct Program: Hashable, Codable, Sendable {

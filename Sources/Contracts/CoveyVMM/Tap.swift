@@ -1,13 +1,13 @@
 internal import CCovey
-internal import CoveyModel
-internal import CoveySystem
+package import CoveyModel
+package import CoveySystem
 internal import Glibc
 
 /// Taps of the network namespace that the calling thread is in.
-enum Tap {
+package enum Tap {
     /// Opens a tap by its name. Blocks. Errors: ``ErrorCode/notFound`` where there is none, ``ErrorCode/conflict``
     /// where another program has it, ``ErrorCode/unsupported`` where the host has no taps.
-    static func open(_ name: String) throws(CoveyError) -> FileDescriptor {
+    package static func open(_ name: String) throws(CoveyError) -> FileDescriptor {
         do throws(SystemError) {
             return FileDescriptor(owning: try check("TUNSETIFF", name) { covey_open_tap(name) })
         } catch {
