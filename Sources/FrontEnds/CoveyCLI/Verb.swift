@@ -64,6 +64,23 @@ protocol Verb: Action, AsyncParsableCommand {
     var global: GlobalOptions { get }
 }
 
+/// A verb that does all its work over one connection to the daemon. It returns its exit code, or nothing for 0.
+protocol ClientVerb: Verb {
+    associatedtype Outcome: Sendable
+    func perform(with client: CoveyClient) async throws -> Outcome
+}
+
+extension ClientVerb where Outcome == Int32 {
+    func perform() async throws -> Int32 { try await global.connect { try await perform(with: $0) } }
+}
+
+extension ClientVerb where Outcome == Void {
+    func perform() async throws -> Int32 {
+        try await global.connect { try await perform(with: $0) }
+        return 0
+    }
+}
+
 /// What a command line asks for.
 protocol Action: Sendable {
     /// Does it. Returns the exit code.

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey inspect`.
-struct InspectCommand: Verb {
+struct InspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of VMs, images, volumes or networks.",
         discussion: """
@@ -22,21 +22,19 @@ struct InspectCommand: Verb {
     @Argument(help: "The names or ids.")
     var names: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(names) { name in
-                if let kind { return try await show(kind, name, client) }
-                for kind in Kind.allCases {
-                    do {
-                        return try await show(kind, name, client)
-                    } catch let error as CoveyError where error.code == .notFound || error.code == .invalid {
-                        continue
-                    }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(names) { name in
+            if let kind { return try await show(kind, name, client) }
+            for kind in Kind.allCases {
+                do {
+                    return try await show(kind, name, client)
+                } catch let error as CoveyError where error.code == .notFound || error.code == .invalid {
+                    continue
                 }
-                throw CoveyError(
-                    .notFound, "no VM, image, volume or network is named \(name)",
-                    remedy: "list them with covey ps -a or covey images")
             }
+            throw CoveyError(
+                .notFound, "no VM, image, volume or network is named \(name)",
+                remedy: "list them with covey ps -a or covey images")
         }
     }
 

@@ -90,7 +90,7 @@ struct APITokenListCommand: Verb {
 }
 
 /// `covey token rm`.
-struct APITokenRemoveCommand: Verb {
+struct APITokenRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm",
         abstract: "Revoke tokens. Within 5 seconds, every node refuses them and has ended their calls.",
@@ -105,12 +105,10 @@ struct APITokenRemoveCommand: Verb {
     @Argument(help: "The tokens, by name or id.")
     var names: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(names) { name in
-                let token = try await client.access.deleteToken(name)
-                try global.printed.mutated(token, name: token.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(names) { name in
+            let token = try await client.access.deleteToken(name)
+            try global.printed.mutated(token, name: token.metadata.name)
         }
     }
 }

@@ -86,7 +86,7 @@ struct RoleInspectCommand: Verb {
 }
 
 /// `covey role rm`.
-struct RoleRemoveCommand: Verb {
+struct RoleRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete roles that nobody has.", discussion: "Example: covey role rm runner",
         aliases: ["remove"])
@@ -96,10 +96,8 @@ struct RoleRemoveCommand: Verb {
     @Argument(help: "The roles.")
     var names: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(names) { try global.printed.mutated(try await client.access.deleteRole($0), name: $0) }
-        }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(names) { try global.printed.mutated(try await client.access.deleteRole($0), name: $0) }
     }
 }
 

@@ -99,7 +99,7 @@ struct TenantSetCommand: Verb {
 }
 
 /// `covey tenant rm`.
-struct TenantRemoveCommand: Verb {
+struct TenantRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete tenants that have no resources.",
         discussion: "Example: covey tenant rm ci", aliases: ["remove"])
@@ -109,12 +109,10 @@ struct TenantRemoveCommand: Verb {
     @Argument(help: "The tenants.")
     var names: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(names) { name in
-                try await client.tenants.delete(name)
-                try global.printed.mutated(["name": name], name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(names) { name in
+            try await client.tenants.delete(name)
+            try global.printed.mutated(["name": name], name: name)
         }
     }
 }

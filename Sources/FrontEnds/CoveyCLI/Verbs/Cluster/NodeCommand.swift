@@ -14,7 +14,7 @@ struct NodeCommand: AsyncParsableCommand {
 }
 
 /// `covey node ls`.
-struct NodeListCommand: Verb {
+struct NodeListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List nodes.",
         discussion: """
@@ -25,26 +25,23 @@ struct NodeListCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<Node>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("STATE") { $0.stateText },
-                Column("CPUS") { String($0.status.cpus) },
-                Column("MEMORY") { $0.status.memory.rounded },
-                Column("INSTANCE") { "\($0.status.instance)" },
-                Column("VERSION") { $0.status.version },
-                Column("VMS") { $0.status.machines.map { String($0) } ?? "" },
-                Column("RESERVED") { $0.reservedText },
-            ]
-            try global.printed.list(try await client.nodes.list(), columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let columns: [Column<Node>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("STATE") { $0.stateText },
+            Column("CPUS") { String($0.status.cpus) },
+            Column("MEMORY") { $0.status.memory.rounded },
+            Column("INSTANCE") { "\($0.status.instance)" },
+            Column("VERSION") { $0.status.version },
+            Column("VMS") { $0.status.machines.map { String($0) } ?? "" },
+            Column("RESERVED") { $0.reservedText },
+        ]
+        try global.printed.list(try await client.nodes.list(), columns) { $0.metadata.name }
     }
 }
 
 /// `covey node inspect`.
-struct NodeInspectCommand: Verb {
+struct NodeInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a node.",
         discussion: "Example: covey node inspect berlin-1")
@@ -54,15 +51,12 @@ struct NodeInspectCommand: Verb {
     @Argument(help: "The node.")
     var node: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let nodes = try await client.nodes.list()
-            guard let found = nodes.first(where: { $0.metadata.name == node || "\($0.metadata.id)" == node }) else {
-                throw CoveyError.notFound("node", node, remedy: "covey node ls lists them")
-            }
-            try global.printed.object(found, name: found.metadata.name)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let nodes = try await client.nodes.list()
+        guard let found = nodes.first(where: { $0.metadata.name == node || "\($0.metadata.id)" == node }) else {
+            throw CoveyError.notFound("node", node, remedy: "covey node ls lists them")
         }
+        try global.printed.object(found, name: found.metadata.name)
     }
 }
 

@@ -14,7 +14,7 @@ extension [Column<CatalogEntry>] {
 }
 
 /// `covey image catalog`.
-struct ImageCatalogCommand: Verb {
+struct ImageCatalogCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "catalog", abstract: "List the images and bundles in the configured catalogs.",
         discussion: "Example: covey image catalog")
@@ -27,18 +27,15 @@ struct ImageCatalogCommand: Verb {
     @Argument(help: "Catalog to list (default: all).")
     var catalog: String?
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let entries = try await client.images.catalogEntries(
-                of: catalog, kinds: [.image, .bundle], insecure: insecure)
-            try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let entries = try await client.images.catalogEntries(
+            of: catalog, kinds: [.image, .bundle], insecure: insecure)
+        try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
     }
 }
 
 /// `covey kernel catalog`.
-struct KernelCatalogCommand: Verb {
+struct KernelCatalogCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "catalog", abstract: "List the kernels in the configured catalogs.",
         discussion: "Example: covey kernel catalog")
@@ -51,17 +48,14 @@ struct KernelCatalogCommand: Verb {
     @Argument(help: "Catalog to list (default: all).")
     var catalog: String?
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let entries = try await client.images.catalogEntries(of: catalog, kinds: [.kernel], insecure: insecure)
-            try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let entries = try await client.images.catalogEntries(of: catalog, kinds: [.kernel], insecure: insecure)
+        try global.printed.list(entries, .ofCatalog) { "\($0.catalog)/\($0.name)" }
     }
 }
 
 /// `covey kernel pull`.
-struct KernelPullCommand: Verb {
+struct KernelPullCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "pull", abstract: "Pull a kernel from a catalog.",
         discussion: """
@@ -88,14 +82,11 @@ struct KernelPullCommand: Verb {
     @Argument(help: "CATALOG/NAME or NAME.")
     var name: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.kernels.importKernel(
-                .catalog(CatalogReference(name, insecure: insecure)), name: kernelName, isDefault: `default`)
-            if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.kernels.get(asked.subject.metadata.id.description)
-            try global.printed.mutated(now, name: now.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.kernels.importKernel(
+            .catalog(CatalogReference(name, insecure: insecure)), name: kernelName, isDefault: `default`)
+        if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
+        let now = detach ? asked.subject : try await client.kernels.get(asked.subject.metadata.id.description)
+        try global.printed.mutated(now, name: now.metadata.name)
     }
 }

@@ -15,7 +15,7 @@ struct ImageCommand: AsyncParsableCommand {
 }
 
 /// `covey image ls`.
-struct ImageListCommand: Verb {
+struct ImageListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List images.", discussion: "Example: covey image ls -o json",
         aliases: ["list"])
@@ -32,11 +32,8 @@ struct ImageListCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try global.printed.list(try await client.images.list(), ImageListCommand.columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        try global.printed.list(try await client.images.list(), ImageListCommand.columns) { $0.metadata.name }
     }
 }
 
@@ -103,7 +100,7 @@ struct ImageBuildCommand: Verb {
 }
 
 /// `covey image inspect`.
-struct ImageInspectCommand: Verb {
+struct ImageInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of an image.",
         discussion: "Example: covey image inspect debian")
@@ -113,17 +110,14 @@ struct ImageInspectCommand: Verb {
     @Argument(help: "The image.")
     var image: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let image = try await client.images.get(image)
-            try global.printed.object(image, name: image.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let image = try await client.images.get(image)
+        try global.printed.object(image, name: image.metadata.name)
     }
 }
 
 /// `covey image rm`.
-struct ImageRemoveCommand: Verb {
+struct ImageRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete images.", discussion: "Example: covey image rm debian",
         aliases: ["delete"])
@@ -133,13 +127,11 @@ struct ImageRemoveCommand: Verb {
     @Argument(help: "The images.")
     var images: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(images) { name in
-                let asked = try await client.images.delete(name)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(images) { name in
+            let asked = try await client.images.delete(name)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(asked.subject, name: name)
         }
     }
 }

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey image history`.
-struct ImageHistoryCommand: Verb {
+struct ImageHistoryCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "history", abstract: "Show the build history of a layered image, newest first.",
         discussion: "Example: covey image history alpine")
@@ -22,23 +22,20 @@ struct ImageHistoryCommand: Verb {
     @Argument(help: "The image.")
     var image: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let image = try await client.images.get(image)
-            guard let origin = image.status.origin else {
-                throw CoveyError(
-                    .unsupported, "image \(image.metadata.name) was built locally and has no layers",
-                    remedy: "see covey image inspect \(image.metadata.name)")
-            }
-            let columns: [Column<Step>] = [
-                Column("LAYER") { $0.layer.map { String($0.prefix(19)) } ?? "-" },
-                Column("CREATED") { $0.created.map { String($0.prefix(19)) + "Z" } ?? "-" },
-                Column("SIZE") { $0.layer == nil ? "-" : $0.size.rounded },
-                Column("CREATED BY") { String($0.createdBy.prefix(80)) },
-            ]
-            try global.printed.list(steps(origin), columns) { $0.layer ?? "-" }
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let image = try await client.images.get(image)
+        guard let origin = image.status.origin else {
+            throw CoveyError(
+                .unsupported, "image \(image.metadata.name) was built locally and has no layers",
+                remedy: "see covey image inspect \(image.metadata.name)")
         }
+        let columns: [Column<Step>] = [
+            Column("LAYER") { $0.layer.map { String($0.prefix(19)) } ?? "-" },
+            Column("CREATED") { $0.created.map { String($0.prefix(19)) + "Z" } ?? "-" },
+            Column("SIZE") { $0.layer == nil ? "-" : $0.size.rounded },
+            Column("CREATED BY") { String($0.createdBy.prefix(80)) },
+        ]
+        try global.printed.list(steps(origin), columns) { $0.layer ?? "-" }
     }
 
     private func steps(_ origin: ImageOrigin) -> [Step] {

@@ -66,7 +66,7 @@ struct ImageRegisterCommand: Verb {
 }
 
 /// `covey image promote`.
-struct ImagePromoteCommand: Verb {
+struct ImagePromoteCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "promote", abstract: "Create an image from a stopped VM's disk.",
         discussion: """
@@ -89,13 +89,10 @@ struct ImagePromoteCommand: Verb {
     @Argument(help: "The image's name.")
     var name: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.images.promote(vm, name: name, labels: labels.map)
-            if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
-            let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
-            try global.printed.mutated(now, name: now.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.images.promote(vm, name: name, labels: labels.map)
+        if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
+        let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
+        try global.printed.mutated(now, name: now.metadata.name)
     }
 }

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey image tag`.
-struct ImageTagCommand: Verb {
+struct ImageTagCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "tag", abstract: "Add another name to an image.",
         discussion: """
@@ -20,18 +20,15 @@ struct ImageTagCommand: Verb {
     @Argument(help: "The new name.")
     var name: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.images.tag(image, as: name)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.images.get(asked.subject.metadata.id.description), name: name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.images.tag(image, as: name)
+        try await client.finishShowing(asked.operation, quiet: global.quiet)
+        try global.printed.mutated(try await client.images.get(asked.subject.metadata.id.description), name: name)
     }
 }
 
 /// `covey image prune`.
-struct ImagePruneCommand: Verb {
+struct ImagePruneCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "prune", abstract: "Delete unused image data.",
         discussion: """
@@ -49,18 +46,15 @@ struct ImagePruneCommand: Verb {
     @Flag(help: "Show what would be deleted without deleting it.")
     var dryRun = false
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let items = try await client.images.prune(all: all, dryRun: dryRun)
-            let columns: [Column<PrunedItem>] = [
-                Column("KIND") { $0.kind.rawValue }, Column("NAME") { $0.name }, Column("FREED") { $0.freed.rounded },
-            ]
-            if !items.isEmpty || global.printed.format != .table { try global.printed.list(items, columns) { $0.name } }
-            if !global.quiet {
-                let total = ByteCount(items.reduce(0) { $0 + $1.freed.bytes })
-                Standard.error("\(dryRun ? "would free" : "freed") \(total.rounded)\n")
-            }
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let items = try await client.images.prune(all: all, dryRun: dryRun)
+        let columns: [Column<PrunedItem>] = [
+            Column("KIND") { $0.kind.rawValue }, Column("NAME") { $0.name }, Column("FREED") { $0.freed.rounded },
+        ]
+        if !items.isEmpty || global.printed.format != .table { try global.printed.list(items, columns) { $0.name } }
+        if !global.quiet {
+            let total = ByteCount(items.reduce(0) { $0 + $1.freed.bytes })
+            Standard.error("\(dryRun ? "would free" : "freed") \(total.rounded)\n")
         }
     }
 }

@@ -14,25 +14,22 @@ struct KernelCommand: AsyncParsableCommand {
 }
 
 /// `covey kernel ls`.
-struct KernelListCommand: Verb {
+struct KernelListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List kernels.", discussion: "Example: covey kernel ls", aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<Kernel>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("RELEASE") { $0.status.release ?? "-" },
-                Column("STATE") { $0.status.state.rawValue + ($0.status.shared ? ",shared" : "") },
-                Column("DEFAULT") { $0.spec.isDefault ? "yes" : "no" },
-                Column("MODULES") { String($0.status.modules) },
-                Column("SIZE") { $0.status.allocated?.rounded ?? "-" },
-            ]
-            try global.printed.list(try await client.kernels.list(), columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let columns: [Column<Kernel>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("RELEASE") { $0.status.release ?? "-" },
+            Column("STATE") { $0.status.state.rawValue + ($0.status.shared ? ",shared" : "") },
+            Column("DEFAULT") { $0.spec.isDefault ? "yes" : "no" },
+            Column("MODULES") { String($0.status.modules) },
+            Column("SIZE") { $0.status.allocated?.rounded ?? "-" },
+        ]
+        try global.printed.list(try await client.kernels.list(), columns) { $0.metadata.name }
     }
 }
 
@@ -103,7 +100,7 @@ struct KernelImportCommand: Verb {
 }
 
 /// `covey kernel inspect`.
-struct KernelInspectCommand: Verb {
+struct KernelInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a kernel.",
         discussion: "Example: covey kernel inspect debian")
@@ -113,17 +110,14 @@ struct KernelInspectCommand: Verb {
     @Argument(help: "The kernel.")
     var kernel: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let kernel = try await client.kernels.get(kernel)
-            try global.printed.object(kernel, name: kernel.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let kernel = try await client.kernels.get(kernel)
+        try global.printed.object(kernel, name: kernel.metadata.name)
     }
 }
 
 /// `covey kernel rm`.
-struct KernelRemoveCommand: Verb {
+struct KernelRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete kernels.", discussion: "Example: covey kernel rm debian",
         aliases: ["delete"])
@@ -133,13 +127,11 @@ struct KernelRemoveCommand: Verb {
     @Argument(help: "The kernels.")
     var kernels: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(kernels) { name in
-                let asked = try await client.kernels.delete(name)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(kernels) { name in
+            let asked = try await client.kernels.delete(name)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(asked.subject, name: name)
         }
     }
 }

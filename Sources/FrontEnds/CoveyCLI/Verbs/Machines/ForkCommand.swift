@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey fork`, which is `covey vm fork` too.
-struct ForkCommand: Verb {
+struct ForkCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "fork", abstract: "Fork a running VM into running copies.",
         discussion: """
@@ -40,35 +40,32 @@ struct ForkCommand: Verb {
         }
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let target = try await target(client)
-            let asked = try await client.machines.fork(vm, count: count, as: name)
-            do {
-                try await client.finishShowing(asked.mutation.operation, quiet: global.quiet, limit: timeout?.duration)
-            } catch {
-                try await showRest(of: asked, client)
-                throw error
-            }
-            guard var made = try await client.machines.madeFork(asked) else {
-                throw CoveyError(
-                    .conflict, "vm \(vm) was forked again before the result could be read",
-                    remedy: "list the copies with covey vm ls")
-            }
-            do {
-                for (index, copy) in made.copies.enumerated() where target != nil && copy.status.node != target {
-                    let moving = try await client.machines.migrate("\(copy.metadata.id)", to: node, mode: .suspend)
-                        .mutation
-                    try await client.finishShowing(moving.operation, quiet: global.quiet, limit: timeout?.duration)
-                    made.copies[index] = try await EffectWait(client: client).current(copy)
-                }
-            } catch {
-                try show(made, asked)
-                throw error
-            }
-            try show(made, asked)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let target = try await target(client)
+        let asked = try await client.machines.fork(vm, count: count, as: name)
+        do {
+            try await client.finishShowing(asked.mutation.operation, quiet: global.quiet, limit: timeout?.duration)
+        } catch {
+            try await showRest(of: asked, client)
+            throw error
         }
+        guard var made = try await client.machines.madeFork(asked) else {
+            throw CoveyError(
+                .conflict, "vm \(vm) was forked again before the result could be read",
+                remedy: "list the copies with covey vm ls")
+        }
+        do {
+            for (index, copy) in made.copies.enumerated() where target != nil && copy.status.node != target {
+                let moving = try await client.machines.migrate("\(copy.metadata.id)", to: node, mode: .suspend)
+                    .mutation
+                try await client.finishShowing(moving.operation, quiet: global.quiet, limit: timeout?.duration)
+                made.copies[index] = try await EffectWait(client: client).current(copy)
+            }
+        } catch {
+            try show(made, asked)
+            throw error
+        }
+        try show(made, asked)
     }
 
     /// Resolved first, so that a mistyped name creates no copies.

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm clone`.
-struct VMCloneCommand: Verb {
+struct VMCloneCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "clone", abstract: "Create a VM from a copy of a stopped VM's disk.",
         discussion: """
@@ -24,20 +24,17 @@ struct VMCloneCommand: Verb {
     @Argument(help: "Name of the clone: 1 to 63 characters of a-z, 0-9 and -.")
     var new: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let made = try await client.machines.clone(vm, as: new)
-            try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
-            if !global.quiet {
-                for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }
-            }
-            let id = made.mutation.subject.metadata.id.description
-            if start {
-                let started = try await client.machines.start(id)
-                try await client.finishShowing(started.operation, quiet: global.quiet)
-            }
-            try global.printed.mutated(try await client.machines.get(id), name: new)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let made = try await client.machines.clone(vm, as: new)
+        try await client.finishShowing(made.mutation.operation, quiet: global.quiet)
+        if !global.quiet {
+            for sentence in made.left { Standard.error("covey: not copied: \(sentence)\n") }
         }
+        let id = made.mutation.subject.metadata.id.description
+        if start {
+            let started = try await client.machines.start(id)
+            try await client.finishShowing(started.operation, quiet: global.quiet)
+        }
+        try global.printed.mutated(try await client.machines.get(id), name: new)
     }
 }

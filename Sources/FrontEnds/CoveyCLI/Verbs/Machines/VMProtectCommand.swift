@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm protect`.
-struct VMProtectCommand: Verb {
+struct VMProtectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "protect", abstract: "Protect VMs from deletion, including forced deletion.",
         discussion: """
@@ -20,14 +20,12 @@ struct VMProtectCommand: Verb {
     @Argument(help: "The VMs.")
     var vms: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(vms) { name in
-                var change = MachineChange()
-                change.protected = !off
-                let machine = try await client.machines.update(name, change)
-                try global.printed.mutated(machine, name: machine.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(vms) { name in
+            var change = MachineChange()
+            change.protected = !off
+            let machine = try await client.machines.update(name, change)
+            try global.printed.mutated(machine, name: machine.metadata.name)
         }
     }
 }

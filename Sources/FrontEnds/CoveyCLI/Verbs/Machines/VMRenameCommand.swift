@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm rename`.
-struct VMRenameCommand: Verb {
+struct VMRenameCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rename", abstract: "Rename a VM.",
         discussion: """
@@ -20,11 +20,8 @@ struct VMRenameCommand: Verb {
     @Argument(help: "New name: 1 to 63 characters of a-z, 0-9 and -.")
     var new: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machine = try await client.machines.rename(old, to: new)
-            try global.printed.mutated(machine, name: machine.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let machine = try await client.machines.rename(old, to: new)
+        try global.printed.mutated(machine, name: machine.metadata.name)
     }
 }

@@ -13,28 +13,26 @@ struct NetworkCommand: AsyncParsableCommand {
 }
 
 /// `covey network ls`.
-struct NetworkListCommand: Verb {
+struct NetworkListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List networks.", discussion: "Example: covey network ls", aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<Network>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("BLOCK") { $0.spec.block.description },
-                Column("GATEWAY") { $0.spec.gateway.description },
-                Column("IPV6") { $0.spec.block6?.description ?? "-" },
-                Column("REACH") { ($0.spec.isolated ? "isolated" : "shared") + ($0.spec.reachesHost ? "+host" : "") },
-                Column("EGRESS") { network in
-                    let text = network.spec.egress.description
-                    return text.count > 40 ? text.prefix(39) + "…" : text
-                },
-            ]
-            try global.printed.list(try await client.networks.list(), columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let columns: [Column<Network>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("BLOCK") { $0.spec.block.description },
+            Column("GATEWAY") { $0.spec.gateway.description },
+            Column("IPV6") { $0.spec.block6?.description ?? "-" },
+            Column("REACH") { ($0.spec.isolated ? "isolated" : "shared") + ($0.spec.reachesHost ? "+host" : "") },
+            Column("EGRESS") { network in
+                let text = network.spec.egress.description
+                return text.count > 40 ? text.prefix(39) + "…" : text
+            },
+        ]
+        try global.printed.list(try await client.networks.list(), columns) { $0.metadata.name }
+        return 0
     }
 }
 
@@ -88,7 +86,7 @@ struct NetworkCreateCommand: Verb {
 }
 
 /// `covey network set`.
-struct NetworkSetCommand: Verb {
+struct NetworkSetCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Update a network, even while it is in use.",
         discussion: """
@@ -130,17 +128,14 @@ struct NetworkSetCommand: Verb {
         return change
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let changed = try await client.networks.update(network, change)
-            try global.printed.mutated(changed, name: changed.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let changed = try await client.networks.update(network, change)
+        try global.printed.mutated(changed, name: changed.metadata.name)
     }
 }
 
 /// `covey network inspect`.
-struct NetworkInspectCommand: Verb {
+struct NetworkInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a network.",
         discussion: "Example: covey network inspect default")
@@ -150,17 +145,14 @@ struct NetworkInspectCommand: Verb {
     @Argument(help: "The network.")
     var network: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let network = try await client.networks.get(network)
-            try global.printed.object(network, name: network.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let network = try await client.networks.get(network)
+        try global.printed.object(network, name: network.metadata.name)
     }
 }
 
 /// `covey network rm`.
-struct NetworkRemoveCommand: Verb {
+struct NetworkRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete unused networks.",
         discussion: "Example: covey network rm web",
@@ -171,13 +163,11 @@ struct NetworkRemoveCommand: Verb {
     @Argument(help: "The networks.")
     var networks: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(networks) { name in
-                let network = try await client.networks.get(name)
-                try await client.networks.delete(name)
-                try global.printed.mutated(network, name: network.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(networks) { name in
+            let network = try await client.networks.get(name)
+            try await client.networks.delete(name)
+            try global.printed.mutated(network, name: network.metadata.name)
         }
     }
 }

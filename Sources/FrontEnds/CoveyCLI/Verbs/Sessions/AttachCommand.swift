@@ -4,7 +4,7 @@ internal import CoveyModel
 internal import Glibc
 
 /// `covey attach`.
-struct AttachCommand: Verb {
+struct AttachCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "attach", abstract: "Attach to a process running in a VM.",
         discussion: """
@@ -31,25 +31,23 @@ struct AttachCommand: Verb {
 
     func exitCode(of error: CoveyError) -> Int32 { error.relayExitCode }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machine = try await client.machines.get(target.machine)
-            let (exec, terminal) = try await found(client, machine)
-            let takesInput = exec != ExecRecord.main || machine.spec.program?.standardInput != false
-            var relay = ProgramRelay(interactive: !noStandardInput && takesInput, terminal: terminal)
-            relay.detachKeys = detachKeys
-            relay.replays = terminal
-            let given = relay
-            let end = try await relay.relay { source, output in
-                try await client.execs.attach(
-                    target.machine, exec: exec, recent: terminal ? AttachCommand.recent : nil, size: given.size,
-                    source: source, output: output)
-            }
-            if exec == ExecRecord.main, case .program(.some) = end {
-                try await EffectWait(client: client).runEnded(machine)
-            }
-            return try await end.code(in: target.machine, exec: exec, client)
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let machine = try await client.machines.get(target.machine)
+        let (exec, terminal) = try await found(client, machine)
+        let takesInput = exec != ExecRecord.main || machine.spec.program?.standardInput != false
+        var relay = ProgramRelay(interactive: !noStandardInput && takesInput, terminal: terminal)
+        relay.detachKeys = detachKeys
+        relay.replays = terminal
+        let given = relay
+        let end = try await relay.relay { source, output in
+            try await client.execs.attach(
+                target.machine, exec: exec, recent: terminal ? AttachCommand.recent : nil, size: given.size,
+                source: source, output: output)
         }
+        if exec == ExecRecord.main, case .program(.some) = end {
+            try await EffectWait(client: client).runEnded(machine)
+        }
+        return try await end.code(in: target.machine, exec: exec, client)
     }
 
     /// What of a session's past is shown: enough for a screen, since a program that has one draws it anew.

@@ -14,7 +14,7 @@ struct PoolCommand: AsyncParsableCommand {
 }
 
 /// `covey pool ls`.
-struct PoolListCommand: Verb {
+struct PoolListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List pools.",
         discussion: """
@@ -25,24 +25,21 @@ struct PoolListCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<Pool>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("SNAPSHOT") { $0.spec.snapshotName },
-                Column("READY") { "\($0.status.ready)/\($0.spec.size)" },
-                Column("HITS") { "\($0.status.hits)" },
-                Column("WAITS") { "\($0.status.waits)" },
-                Column("PROBLEM") { $0.status.lastError?.message ?? "-" },
-            ]
-            try global.printed.list(try await client.pools.list(), columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let columns: [Column<Pool>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("SNAPSHOT") { $0.spec.snapshotName },
+            Column("READY") { "\($0.status.ready)/\($0.spec.size)" },
+            Column("HITS") { "\($0.status.hits)" },
+            Column("WAITS") { "\($0.status.waits)" },
+            Column("PROBLEM") { $0.status.lastError?.message ?? "-" },
+        ]
+        try global.printed.list(try await client.pools.list(), columns) { $0.metadata.name }
     }
 }
 
 /// `covey pool create`.
-struct PoolCreateCommand: Verb {
+struct PoolCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a pool of pre-warmed VMs from a snapshot.",
         discussion: """
@@ -68,18 +65,15 @@ struct PoolCreateCommand: Verb {
     @Argument(help: "The name.")
     var name: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let from = try await place.resolve(from, client, quiet: global.quiet)
-            let pool = try await client.pools.create(name, from: from, size: size, labels: label.map)
-            try global.printed.mutated(pool, name: pool.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let from = try await place.resolve(from, client, quiet: global.quiet)
+        let pool = try await client.pools.create(name, from: from, size: size, labels: label.map)
+        try global.printed.mutated(pool, name: pool.metadata.name)
     }
 }
 
 /// `covey pool set`.
-struct PoolSetCommand: Verb {
+struct PoolSetCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Resize a pool.",
         discussion: "Example: covey pool set ci --size 5")
@@ -92,17 +86,14 @@ struct PoolSetCommand: Verb {
     @Argument(help: "The pool.")
     var pool: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let pool = try await client.pools.resize(pool, to: size)
-            try global.printed.mutated(pool, name: pool.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let pool = try await client.pools.resize(pool, to: size)
+        try global.printed.mutated(pool, name: pool.metadata.name)
     }
 }
 
 /// `covey pool inspect`.
-struct PoolInspectCommand: Verb {
+struct PoolInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a pool.",
         discussion: "Example: covey pool inspect ci")
@@ -112,17 +103,14 @@ struct PoolInspectCommand: Verb {
     @Argument(help: "The pool.")
     var pool: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let pool = try await client.pools.get(pool)
-            try global.printed.object(pool, name: pool.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let pool = try await client.pools.get(pool)
+        try global.printed.object(pool, name: pool.metadata.name)
     }
 }
 
 /// `covey pool rm`.
-struct PoolRemoveCommand: Verb {
+struct PoolRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete pools and their idle VMs.",
         discussion: "Example: covey pool rm ci", aliases: ["delete"])
@@ -132,16 +120,14 @@ struct PoolRemoveCommand: Verb {
     @Argument(help: "The pools.")
     var pools: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(pools) { name in
-                let pool = try await client.pools.get(name)
-                try await client.pools.delete(name)
-                for machine in try await client.machines.list() where machine.spec.pool == pool.metadata.id {
-                    try await EffectWait(client: client).deleted(machine)
-                }
-                try global.printed.mutated(pool, name: pool.metadata.name)
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(pools) { name in
+            let pool = try await client.pools.get(name)
+            try await client.pools.delete(name)
+            for machine in try await client.machines.list() where machine.spec.pool == pool.metadata.id {
+                try await EffectWait(client: client).deleted(machine)
             }
+            try global.printed.mutated(pool, name: pool.metadata.name)
         }
     }
 }

@@ -15,33 +15,30 @@ struct SnapshotCommand: AsyncParsableCommand {
 }
 
 /// `covey snapshot ls`.
-struct SnapshotListCommand: Verb {
+struct SnapshotListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List snapshots.", discussion: "Example: covey snapshot ls", aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let snapshots = try await client.snapshots.list()
-            let names = Dictionary(snapshots.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
-            let columns: [Column<Snapshot>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("VM") { $0.spec.machine.name },
-                Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
-                Column("MEMORY") { $0.status.memory?.rounded ?? "-" },
-                Column("DISK") { $0.status.disk?.rounded ?? "-" },
-                Column("PARENT") { $0.spec.parent.flatMap { names[$0] } ?? "-" },
-                Column("TAKEN") { $0.status.takenAt?.inSeconds ?? "-" },
-            ]
-            try global.printed.list(snapshots, columns) { $0.metadata.name }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let snapshots = try await client.snapshots.list()
+        let names = Dictionary(snapshots.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
+        let columns: [Column<Snapshot>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("VM") { $0.spec.machine.name },
+            Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
+            Column("MEMORY") { $0.status.memory?.rounded ?? "-" },
+            Column("DISK") { $0.status.disk?.rounded ?? "-" },
+            Column("PARENT") { $0.spec.parent.flatMap { names[$0] } ?? "-" },
+            Column("TAKEN") { $0.status.takenAt?.inSeconds ?? "-" },
+        ]
+        try global.printed.list(snapshots, columns) { $0.metadata.name }
     }
 }
 
 /// `covey snapshot create`.
-struct SnapshotCreateCommand: Verb {
+struct SnapshotCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Take a snapshot of a VM.",
         discussion: """
@@ -65,24 +62,22 @@ struct SnapshotCreateCommand: Verb {
     @Argument(help: "Snapshot name (default: the VM's name and a number).")
     var name: String?
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let (asked, left) = try await client.snapshots.create(of: vm, as: name, labels: label.map)
-            try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
-            let snapshot = try await client.snapshots.get(asked.subject.metadata.id.description)
-            try global.printed.mutated(snapshot, name: snapshot.metadata.name)
-            guard !global.quiet else { return 0 }
-            for sentence in left { Standard.error("covey: not copied: \(sentence)\n") }
-            if let time = snapshot.status.stoodStillMilliseconds {
-                Standard.error("covey: \(snapshot.spec.machine.name) was paused for \(time) ms\n")
-            }
-            return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let (asked, left) = try await client.snapshots.create(of: vm, as: name, labels: label.map)
+        try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
+        let snapshot = try await client.snapshots.get(asked.subject.metadata.id.description)
+        try global.printed.mutated(snapshot, name: snapshot.metadata.name)
+        guard !global.quiet else { return 0 }
+        for sentence in left { Standard.error("covey: not copied: \(sentence)\n") }
+        if let time = snapshot.status.stoodStillMilliseconds {
+            Standard.error("covey: \(snapshot.spec.machine.name) was paused for \(time) ms\n")
         }
+        return 0
     }
 }
 
 /// `covey snapshot restore`.
-struct SnapshotRestoreCommand: Verb {
+struct SnapshotRestoreCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Restore a VM from a snapshot.",
         discussion: """
@@ -112,20 +107,17 @@ struct SnapshotRestoreCommand: Verb {
         if place.node != nil, self.as == nil { throw ValidationError("--node requires --as") }
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let snapshot = try await place.resolve(snapshot, client, quiet: global.quiet)
-            let asked = try await client.snapshots.restore(snapshot, as: self.as, cold: cold)
-            try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
-            let machine = try await client.machines.get(asked.subject.metadata.id.description)
-            try global.printed.mutated(machine, name: machine.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let snapshot = try await place.resolve(snapshot, client, quiet: global.quiet)
+        let asked = try await client.snapshots.restore(snapshot, as: self.as, cold: cold)
+        try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
+        let machine = try await client.machines.get(asked.subject.metadata.id.description)
+        try global.printed.mutated(machine, name: machine.metadata.name)
     }
 }
 
 /// `covey snapshot inspect`.
-struct SnapshotInspectCommand: Verb {
+struct SnapshotInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a snapshot.",
         discussion: "Example: covey snapshot inspect before-upgrade")
@@ -135,17 +127,14 @@ struct SnapshotInspectCommand: Verb {
     @Argument(help: "The snapshot.")
     var snapshot: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let snapshot = try await client.snapshots.get(snapshot)
-            try global.printed.object(snapshot, name: snapshot.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let snapshot = try await client.snapshots.get(snapshot)
+        try global.printed.object(snapshot, name: snapshot.metadata.name)
     }
 }
 
 /// `covey snapshot schedule`.
-struct SnapshotScheduleCommand: Verb {
+struct SnapshotScheduleCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "schedule", abstract: "Schedule periodic snapshots of a running VM.",
         discussion: """
@@ -172,18 +161,15 @@ struct SnapshotScheduleCommand: Verb {
         if off == (every != nil) { throw ValidationError("specify either --every or --off") }
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let schedule = try every.map { try SnapshotSchedule(every: $0.duration, keep: keep) }
-            let machine = try await client.snapshots.schedule(of: vm, schedule)
-            try global.printed.mutated(machine, name: machine.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let schedule = try every.map { try SnapshotSchedule(every: $0.duration, keep: keep) }
+        let machine = try await client.snapshots.schedule(of: vm, schedule)
+        try global.printed.mutated(machine, name: machine.metadata.name)
     }
 }
 
 /// `covey snapshot rm`.
-struct SnapshotRemoveCommand: Verb {
+struct SnapshotRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete snapshots. VMs restored from them are not affected.",
         discussion: "Example: covey snapshot rm before-upgrade", aliases: ["delete"])
@@ -193,13 +179,11 @@ struct SnapshotRemoveCommand: Verb {
     @Argument(help: "The snapshots.")
     var snapshots: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(snapshots) { name in
-                let asked = try await client.snapshots.delete(name)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(snapshots) { name in
+            let asked = try await client.snapshots.delete(name)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(asked.subject, name: name)
         }
     }
 }

@@ -14,30 +14,27 @@ struct OperationCommand: AsyncParsableCommand {
 }
 
 /// `covey operation ls`.
-struct OperationListCommand: Verb {
+struct OperationListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List operations, oldest first.", discussion: "Example: covey operation ls",
         aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<Operation>] = [
-                Column("ID") { $0.metadata.id.description },
-                Column("KIND") { $0.spec.kind.rawValue },
-                Column("TARGET") { $0.spec.target.description },
-                Column("STATE") { $0.status.state.rawValue },
-                Column("CREATED") { $0.metadata.createdAt.inSeconds },
-            ]
-            try global.printed.list(try await client.operations.list(), columns) { $0.metadata.id.description }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let columns: [Column<Operation>] = [
+            Column("ID") { $0.metadata.id.description },
+            Column("KIND") { $0.spec.kind.rawValue },
+            Column("TARGET") { $0.spec.target.description },
+            Column("STATE") { $0.status.state.rawValue },
+            Column("CREATED") { $0.metadata.createdAt.inSeconds },
+        ]
+        try global.printed.list(try await client.operations.list(), columns) { $0.metadata.id.description }
     }
 }
 
 /// `covey operation inspect`.
-struct OperationInspectCommand: Verb {
+struct OperationInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of an operation.",
         discussion: "Example: covey operation inspect -o json 0197a1b2")
@@ -47,17 +44,14 @@ struct OperationInspectCommand: Verb {
     @Argument(help: "The operation's id, or an unambiguous part of it.")
     var id: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let operation = try await client.operations.get(id)
-            try global.printed.object(operation, name: operation.metadata.id.description)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let operation = try await client.operations.get(id)
+        try global.printed.object(operation, name: operation.metadata.id.description)
     }
 }
 
 /// `covey operation watch`.
-struct OperationWatchCommand: Verb {
+struct OperationWatchCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "watch", abstract: "Show an operation's progress until it finishes.",
         discussion: "Example: covey operation watch 0197a1b2")
@@ -67,20 +61,18 @@ struct OperationWatchCommand: Verb {
     @Argument(help: "The operation's id, or an unambiguous part of it.")
     var id: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let progress = Progress(quiet: global.quiet)
-            let last = try await client.operations.watch(id) { progress.show($0) }
-            progress.clear()
-            try global.printed.object(last, name: last.metadata.id.description)
-            if let error = last.status.error { throw error }
-            return last.status.state == .cancelled ? ErrorCode.cancelled.exitCode : 0
-        }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let progress = Progress(quiet: global.quiet)
+        let last = try await client.operations.watch(id) { progress.show($0) }
+        progress.clear()
+        try global.printed.object(last, name: last.metadata.id.description)
+        if let error = last.status.error { throw error }
+        return last.status.state == .cancelled ? ErrorCode.cancelled.exitCode : 0
     }
 }
 
 /// `covey operation cancel`.
-struct OperationCancelCommand: Verb {
+struct OperationCancelCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "cancel", abstract: "Cancel an operation.",
         discussion: "Example: covey operation cancel 0197a1b2")
@@ -90,11 +82,8 @@ struct OperationCancelCommand: Verb {
     @Argument(help: "The operation's id, or an unambiguous part of it.")
     var id: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let operation = try await client.operations.cancel(id)
-            try global.printed.mutated(operation, name: operation.metadata.id.description)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let operation = try await client.operations.cancel(id)
+        try global.printed.mutated(operation, name: operation.metadata.id.description)
     }
 }

@@ -14,7 +14,7 @@ struct SystemCommand: AsyncParsableCommand {
 }
 
 /// `covey system df`.
-struct SystemDiskCommand: Verb {
+struct SystemDiskCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "df", abstract: "Show the node's disk usage.",
         discussion: """
@@ -26,15 +26,12 @@ struct SystemDiskCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let columns: [Column<DiskUsage>] = [
-                Column("KIND") { $0.kind.rawValue }, Column("COUNT") { String($0.count) },
-                Column("SIZE") { $0.size.rounded }, Column("ALLOCATED") { $0.allocated.rounded },
-                Column("RECLAIMABLE") { $0.reclaimable.rounded },
-            ]
-            try global.printed.list(try await client.system.diskUsage(), columns) { $0.kind.rawValue }
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let columns: [Column<DiskUsage>] = [
+            Column("KIND") { $0.kind.rawValue }, Column("COUNT") { String($0.count) },
+            Column("SIZE") { $0.size.rounded }, Column("ALLOCATED") { $0.allocated.rounded },
+            Column("RECLAIMABLE") { $0.reclaimable.rounded },
+        ]
+        try global.printed.list(try await client.system.diskUsage(), columns) { $0.kind.rawValue }
     }
 }

@@ -4,7 +4,7 @@ internal import CoveyModel
 internal import CoveySystem
 
 /// `covey system shutdown`.
-struct SystemShutdownCommand: Verb {
+struct SystemShutdownCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "shutdown", abstract: "Stop all VMs before a host shutdown.",
         discussion: """
@@ -30,26 +30,24 @@ struct SystemShutdownCommand: Verb {
         if cancel && deadline != nil { throw ValidationError("--cancel cannot be used with --deadline") }
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let ends = try await client.system.shutDownHost(within: deadline?.duration, cancel: cancel)
-            let columns: [Column<MachineShutdown>] = [
-                Column("NAME") { $0.name },
-                Column("STATE") {
-                    if let node = $0.node { return "migrated to \(node)" }
-                    return cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
-                },
-            ]
-            try global.printed.list(ends, columns) { $0.name }
-            for end in ends {
-                if let warning = end.warning { Standard.error("warning: vm \(end.name): \(warning)\n") }
-            }
-            let left = ends.filter { !$0.isDone }.map(\.name)
-            guard !left.isEmpty else { return 0 }
-            throw CoveyError(
-                .deadline,
-                "\(left.count == 1 ? "1 VM has" : "\(left.count) VMs have") not stopped in time: "
-                    + left.joined(separator: ", "), remedy: "they will be killed when the host shuts down")
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let ends = try await client.system.shutDownHost(within: deadline?.duration, cancel: cancel)
+        let columns: [Column<MachineShutdown>] = [
+            Column("NAME") { $0.name },
+            Column("STATE") {
+                if let node = $0.node { return "migrated to \(node)" }
+                return cancel ? "restarting" : $0.isDone ? $0.phase.rawValue : "\($0.phase.rawValue), not stopped"
+            },
+        ]
+        try global.printed.list(ends, columns) { $0.name }
+        for end in ends {
+            if let warning = end.warning { Standard.error("warning: vm \(end.name): \(warning)\n") }
         }
+        let left = ends.filter { !$0.isDone }.map(\.name)
+        guard !left.isEmpty else { return 0 }
+        throw CoveyError(
+            .deadline,
+            "\(left.count == 1 ? "1 VM has" : "\(left.count) VMs have") not stopped in time: "
+                + left.joined(separator: ", "), remedy: "they will be killed when the host shuts down")
     }
 }

@@ -61,7 +61,7 @@ struct TaskInspectCommand: Verb {
 }
 
 /// `covey task wait`.
-struct TaskWaitCommand: Verb {
+struct TaskWaitCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "wait", abstract: "Wait until tasks have their results.",
         discussion: """
@@ -80,12 +80,10 @@ struct TaskWaitCommand: Verb {
 
     func exitCode(of error: CoveyError) -> Int32 { error.code == .deadline ? error.code.exitCode : error.relayExitCode }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            guard let limit = timeout?.duration else { return try await wait(client) }
-            return try await withDeadline(limit, "waiting for \(tasks.joined(separator: ", "))") {
-                try await wait(client)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        guard let limit = timeout?.duration else { return try await wait(client) }
+        return try await withDeadline(limit, "waiting for \(tasks.joined(separator: ", "))") {
+            try await wait(client)
         }
     }
 
@@ -108,7 +106,7 @@ struct TaskWaitCommand: Verb {
 }
 
 /// `covey task cancel`.
-struct TaskCancelCommand: Verb {
+struct TaskCancelCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "cancel", abstract: "End tasks, arrays or schedules.",
         discussion: "Logs are kept.\n\nExample: covey task cancel build")
@@ -118,19 +116,17 @@ struct TaskCancelCommand: Verb {
     @Argument(help: "The tasks.")
     var tasks: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(tasks) { name in
-                let asked = try await client.tasks.cancel(name)
-                let task = try await client.settle(asked, "cancelling") { $0.status.phase.isFinal } ?? asked
-                try global.printed.mutated(task, name: task.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(tasks) { name in
+            let asked = try await client.tasks.cancel(name)
+            let task = try await client.settle(asked, "cancelling") { $0.status.phase.isFinal } ?? asked
+            try global.printed.mutated(task, name: task.metadata.name)
         }
     }
 }
 
 /// `covey task retry`.
-struct TaskRetryCommand: Verb {
+struct TaskRetryCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "retry", abstract: "Queue failed or cancelled tasks again.",
         discussion: "Of an array, only the tasks that did not succeed run again.\n\nExample: covey task retry build")
@@ -140,18 +136,16 @@ struct TaskRetryCommand: Verb {
     @Argument(help: "The tasks.")
     var tasks: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(tasks) { name in
-                let task = try await client.tasks.retry(name)
-                try global.printed.mutated(task, name: task.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(tasks) { name in
+            let task = try await client.tasks.retry(name)
+            try global.printed.mutated(task, name: task.metadata.name)
         }
     }
 }
 
 /// `covey task rm`.
-struct TaskRemoveCommand: Verb {
+struct TaskRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete tasks with their logs and files.",
         discussion: "Example: covey task rm build",
@@ -165,13 +159,11 @@ struct TaskRemoveCommand: Verb {
     @Argument(help: "The tasks.")
     var tasks: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(tasks) { name in
-                let task = try await client.tasks.delete(name, force: force)
-                _ = try await client.settle(task, "deleting") { _ in false }
-                try global.printed.mutated(task, name: task.metadata.name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(tasks) { name in
+            let task = try await client.tasks.delete(name, force: force)
+            _ = try await client.settle(task, "deleting") { _ in false }
+            try global.printed.mutated(task, name: task.metadata.name)
         }
     }
 }

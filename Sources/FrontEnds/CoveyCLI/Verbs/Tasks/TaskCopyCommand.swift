@@ -5,7 +5,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// `covey task cp`.
-struct TaskCopyCommand: Verb {
+struct TaskCopyCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "cp", abstract: "Copy the files that a task has collected.",
         discussion: """
@@ -29,30 +29,28 @@ struct TaskCopyCommand: Verb {
 
     private var path: String? { source.firstIndex(of: ":").map { String(source[$0...].dropFirst()) } }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let task = try await client.newestRun(of: String(source.prefix { $0 != ":" }))
-            let paths = path.map { [$0] } ?? task.spec.options.collect
-            guard !paths.isEmpty else {
-                throw CoveyError(
-                    .notFound, "task \(task.metadata.name) collects nothing", remedy: "run it with --collect PATH")
-            }
-            guard destination != "-" || paths.count == 1 && !task.spec.hasChildren else {
-                throw CoveyError(.invalid, "an archive holds one path of one task", remedy: "name it as TASK:PATH")
-            }
-            guard task.spec.hasChildren else { return try await copy(paths, of: task, to: destination, client) }
-            var code: Int32 = 0
-            for child in try await client.tasks.list(of: "\(task.metadata.id)").inOrder {
-                do {
-                    let own = try await copy(paths, of: child, to: "\(destination)/\(child.spec.index ?? 0)", client)
-                    if code == 0 { code = own }
-                } catch let error as CoveyError where error.code == .notFound || error.code == .unavailable {
-                    Standard.error(ErrorText.lines(error))
-                    if code == 0 { code = error.code.exitCode }
-                }
-            }
-            return code
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let task = try await client.newestRun(of: String(source.prefix { $0 != ":" }))
+        let paths = path.map { [$0] } ?? task.spec.options.collect
+        guard !paths.isEmpty else {
+            throw CoveyError(
+                .notFound, "task \(task.metadata.name) collects nothing", remedy: "run it with --collect PATH")
         }
+        guard destination != "-" || paths.count == 1 && !task.spec.hasChildren else {
+            throw CoveyError(.invalid, "an archive holds one path of one task", remedy: "name it as TASK:PATH")
+        }
+        guard task.spec.hasChildren else { return try await copy(paths, of: task, to: destination, client) }
+        var code: Int32 = 0
+        for child in try await client.tasks.list(of: "\(task.metadata.id)").inOrder {
+            do {
+                let own = try await copy(paths, of: child, to: "\(destination)/\(child.spec.index ?? 0)", client)
+                if code == 0 { code = own }
+            } catch let error as CoveyError where error.code == .notFound || error.code == .unavailable {
+                Standard.error(ErrorText.lines(error))
+                if code == 0 { code = error.code.exitCode }
+            }
+        }
+        return code
     }
 
     private func copy(_ paths: [String], of task: BatchTask, to target: String, _ client: CoveyClient) async throws

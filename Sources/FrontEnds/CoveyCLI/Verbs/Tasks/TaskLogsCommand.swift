@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey task logs`.
-struct TaskLogsCommand: Verb {
+struct TaskLogsCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "logs", abstract: "Print the output of a task.",
         discussion: """
@@ -24,21 +24,18 @@ struct TaskLogsCommand: Verb {
     @Argument(help: "The task.")
     var task: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let (task, output) = (try await client.newestRun(of: task), try TaskOutput(client, quiet: global.quiet))
-            if let attempt {
-                try await output.print(try task.attempt(attempt), of: task, follow: follow)
-            } else if follow {
-                _ = try await output.follow(task)
-            } else {
-                for one in task.spec.hasChildren
-                    ? try await client.tasks.list(of: "\(task.metadata.id)").inOrder : [task]
-                where !one.status.attempts.isEmpty {
-                    try await output.print(try one.attempt(nil), of: one, follow: false)
-                }
+    func perform(with client: CoveyClient) async throws {
+        let (task, output) = (try await client.newestRun(of: task), try TaskOutput(client, quiet: global.quiet))
+        if let attempt {
+            try await output.print(try task.attempt(attempt), of: task, follow: follow)
+        } else if follow {
+            _ = try await output.follow(task)
+        } else {
+            for one in task.spec.hasChildren
+                ? try await client.tasks.list(of: "\(task.metadata.id)").inOrder : [task]
+            where !one.status.attempts.isEmpty {
+                try await output.print(try one.attempt(nil), of: one, follow: false)
             }
-            return 0
         }
     }
 }

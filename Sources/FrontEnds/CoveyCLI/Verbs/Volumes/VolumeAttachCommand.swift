@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey volume attach`.
-struct VolumeAttachCommand: Verb {
+struct VolumeAttachCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "attach", abstract: "Attach a volume to a VM.",
         discussion: """
@@ -21,26 +21,23 @@ struct VolumeAttachCommand: Verb {
     @Argument(help: "The VM and mount point, as VM:PATH or VM:PATH:ro.")
     var place: VolumePlace
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let both = try await client.volumes.attach(
-                volume, to: place.machine, at: place.path, readOnly: place.readOnly)
-            let name = both.machine.metadata.name
-            if both.machine.status.phase == .running {
-                let change = FieldChange(field: "volumes.\(both.volume.metadata.name)", from: nil, to: place.path)
-                try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
-            } else if both.machine.isUp, !both.machine.status.volumes.contains(both.volume.metadata.id), !global.quiet {
-                Standard.error(
-                    "covey: vm \(name) is running and needs a restart to use the volume: covey vm restart \(name)\n")
-            }
-            try global.printed.mutated(both.volume, name: both.volume.metadata.name)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let both = try await client.volumes.attach(
+            volume, to: place.machine, at: place.path, readOnly: place.readOnly)
+        let name = both.machine.metadata.name
+        if both.machine.status.phase == .running {
+            let change = FieldChange(field: "volumes.\(both.volume.metadata.name)", from: nil, to: place.path)
+            try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
+        } else if both.machine.isUp, !both.machine.status.volumes.contains(both.volume.metadata.id), !global.quiet {
+            Standard.error(
+                "covey: vm \(name) is running and needs a restart to use the volume: covey vm restart \(name)\n")
         }
+        try global.printed.mutated(both.volume, name: both.volume.metadata.name)
     }
 }
 
 /// `covey volume detach`.
-struct VolumeDetachCommand: Verb {
+struct VolumeDetachCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "detach", abstract: "Detach a volume from a VM.",
         discussion: """
@@ -58,19 +55,16 @@ struct VolumeDetachCommand: Verb {
     @Argument(help: "The VM.")
     var vm: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let both = try await client.volumes.detach(volume, from: vm)
-            let name = both.volume.metadata.name
-            var detached = both.volume
-            if both.machine.spec.volumes.contains(where: { $0.volumeID == detached.metadata.id }) {
-                let change = FieldChange(field: "volumes.\(name)", from: name, to: nil)
-                try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
-                detached = try await client.volumes.get(name)
-            }
-            try global.printed.mutated(detached, name: name)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let both = try await client.volumes.detach(volume, from: vm)
+        let name = both.volume.metadata.name
+        var detached = both.volume
+        if both.machine.spec.volumes.contains(where: { $0.volumeID == detached.metadata.id }) {
+            let change = FieldChange(field: "volumes.\(name)", from: name, to: nil)
+            try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
+            detached = try await client.volumes.get(name)
         }
+        try global.printed.mutated(detached, name: name)
     }
 }
 

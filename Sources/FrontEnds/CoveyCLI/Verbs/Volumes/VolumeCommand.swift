@@ -14,37 +14,35 @@ struct VolumeCommand: AsyncParsableCommand {
 }
 
 /// `covey volume ls`.
-struct VolumeListCommand: Verb {
+struct VolumeListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List volumes.", discussion: "Example: covey volume ls", aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            var columns: [Column<Volume>] = [
-                Column("NAME") { $0.metadata.name },
-                Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
-                Column("SIZE") { $0.spec.size.rounded },
-                Column("FORMAT") { $0.spec.format.rawValue },
-                Column("ATTACHED") { volume in
-                    let users = volume.spec.attachments.map { "\($0.name):\($0.path)\($0.readOnly ? ":ro" : "")" }
-                    return users.isEmpty ? "-" : users.joined(separator: ",")
-                },
-            ]
-            let nodes = client.isClusterWide ? (try? await client.nodes.list()) ?? [] : []
-            if nodes.count > 1 {
-                let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
-                columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 4)
-            }
-            try global.printed.list(try await client.volumes.list(), columns) { $0.metadata.name }
-            return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        var columns: [Column<Volume>] = [
+            Column("NAME") { $0.metadata.name },
+            Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
+            Column("SIZE") { $0.spec.size.rounded },
+            Column("FORMAT") { $0.spec.format.rawValue },
+            Column("ATTACHED") { volume in
+                let users = volume.spec.attachments.map { "\($0.name):\($0.path)\($0.readOnly ? ":ro" : "")" }
+                return users.isEmpty ? "-" : users.joined(separator: ",")
+            },
+        ]
+        let nodes = client.isClusterWide ? (try? await client.nodes.list()) ?? [] : []
+        if nodes.count > 1 {
+            let names = Dictionary(nodes.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
+            columns.insert(Column("NODE") { $0.status.node.map { names[$0] ?? "\($0)" } ?? "-" }, at: 4)
         }
+        try global.printed.list(try await client.volumes.list(), columns) { $0.metadata.name }
+        return 0
     }
 }
 
 /// `covey volume create`.
-struct VolumeCreateCommand: Verb {
+struct VolumeCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Create a volume.",
         discussion: """
@@ -70,19 +68,16 @@ struct VolumeCreateCommand: Verb {
     @Argument(help: "The name.")
     var name: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.volumes.create(
-                name, size: size, format: raw ? .raw : .ext4, labels: label.map, on: node)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volumes.get(name), name: name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.volumes.create(
+            name, size: size, format: raw ? .raw : .ext4, labels: label.map, on: node)
+        try await client.finishShowing(asked.operation, quiet: global.quiet)
+        try global.printed.mutated(try await client.volumes.get(name), name: name)
     }
 }
 
 /// `covey volume inspect`.
-struct VolumeInspectCommand: Verb {
+struct VolumeInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a volume.",
         discussion: "Example: covey volume inspect data")
@@ -92,17 +87,14 @@ struct VolumeInspectCommand: Verb {
     @Argument(help: "The volume.")
     var volume: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let volume = try await client.volumes.get(volume)
-            try global.printed.object(volume, name: volume.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let volume = try await client.volumes.get(volume)
+        try global.printed.object(volume, name: volume.metadata.name)
     }
 }
 
 /// `covey volume rm`.
-struct VolumeRemoveCommand: Verb {
+struct VolumeRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete volumes and their data.", discussion: "Example: covey volume rm data",
         aliases: ["delete"])
@@ -112,19 +104,17 @@ struct VolumeRemoveCommand: Verb {
     @Argument(help: "The volumes.")
     var volumes: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(volumes) { name in
-                let asked = try await client.volumes.delete(name)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(volumes) { name in
+            let asked = try await client.volumes.delete(name)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(asked.subject, name: name)
         }
     }
 }
 
 /// `covey volume resize`.
-struct VolumeResizeCommand: Verb {
+struct VolumeResizeCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "resize", abstract: "Grow a volume.",
         discussion: """
@@ -141,18 +131,15 @@ struct VolumeResizeCommand: Verb {
     @Argument(help: "The volume.")
     var volume: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.volumes.resize(volume, to: size)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volumes.get(volume), name: asked.subject.metadata.name)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.volumes.resize(volume, to: size)
+        try await client.finishShowing(asked.operation, quiet: global.quiet)
+        try global.printed.mutated(try await client.volumes.get(volume), name: asked.subject.metadata.name)
     }
 }
 
 /// `covey volume snapshot`.
-struct VolumeSnapshotCommand: Verb {
+struct VolumeSnapshotCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "snapshot", abstract: "Copy a volume that no running VM has mounted read-write.",
         discussion: """
@@ -169,12 +156,9 @@ struct VolumeSnapshotCommand: Verb {
     @Argument(help: "The name of the copy.")
     var snapshot: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let asked = try await client.volumes.snapshot(volume, as: snapshot)
-            try await client.finishShowing(asked.operation, quiet: global.quiet)
-            try global.printed.mutated(try await client.volumes.get(snapshot), name: snapshot)
-            return 0
-        }
+    func perform(with client: CoveyClient) async throws {
+        let asked = try await client.volumes.snapshot(volume, as: snapshot)
+        try await client.finishShowing(asked.operation, quiet: global.quiet)
+        try global.printed.mutated(try await client.volumes.get(snapshot), name: snapshot)
     }
 }

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey workspace close`.
-struct WorkspaceCloseCommand: Verb {
+struct WorkspaceCloseCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "close", abstract: "Close a workspace and delete its VM.",
         discussion: """
@@ -20,22 +20,20 @@ struct WorkspaceCloseCommand: Verb {
     @Flag(name: .shortAndLong, help: "Close even if work has not been pulled or cannot be checked.")
     var force = false
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
-                if session.workspace.machine != nil, !force { try await requirePulled(session) }
-                if let id = session.workspace.machineID {
-                    let asked = try await client.machines.delete(id, force: true, graceful: true)
-                    try await client.finishShowing(asked.operation, quiet: global.quiet)
-                } else {
-                    note("vm \(session.workspace.name) was already deleted")
-                }
-                for part in try await session.parts() {
-                    try await WorkspaceRemains(part: part).settle(session.workspace.machineID) { note($0) }
-                }
-                try global.printed.mutated(session.workspace, name: session.workspace.name)
-                return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
+            if session.workspace.machine != nil, !force { try await requirePulled(session) }
+            if let id = session.workspace.machineID {
+                let asked = try await client.machines.delete(id, force: true, graceful: true)
+                try await client.finishShowing(asked.operation, quiet: global.quiet)
+            } else {
+                note("vm \(session.workspace.name) was already deleted")
             }
+            for part in try await session.parts() {
+                try await WorkspaceRemains(part: part).settle(session.workspace.machineID) { note($0) }
+            }
+            try global.printed.mutated(session.workspace, name: session.workspace.name)
+            return 0
         }
     }
 

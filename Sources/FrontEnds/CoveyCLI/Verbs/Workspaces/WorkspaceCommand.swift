@@ -56,40 +56,37 @@ struct WorkspaceSettings: Sendable {
 }
 
 /// `covey workspace ls`.
-struct WorkspaceListCommand: Verb {
+struct WorkspaceListCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ls", abstract: "List workspaces.", discussion: "Example: covey workspace ls", aliases: ["list"])
 
     @OptionGroup var global: GlobalOptions
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            var found: [Workspace]
-            do {
-                let search = WorkspaceSearch(client: client, git: try GitProgram())
-                found = try await search.all()
-                found += try await search.gone(try await Checkout(".", git: search.git), besides: found)
-            } catch let error as CoveyError where [.invalid, .unsupported, .denied].contains(error.code) {
-                // Not in a checkout of one's own, or without git: those that have a machine.
-                found = try await client.machines.list().compactMap { Workspace($0) }
-            }
-            let columns: [Column<Workspace>] = [
-                Column("NAME") { $0.name },
-                Column("MACHINE") { $0.machine ?? "-" },
-                Column("STATE") { $0.phase?.rawValue ?? "gone" },
-                Column("IMAGE") { $0.image ?? "-" },
-                Column("OPENED") { String($0.base.prefix(12)) },
-                Column("PATH") { $0.path.isEmpty ? "-" : $0.path },
-                Column("CHECKOUT") { GuestText.plain($0.folder) },
-            ]
-            try global.printed.list(found, columns) { $0.name }
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        var found: [Workspace]
+        do {
+            let search = WorkspaceSearch(client: client, git: try GitProgram())
+            found = try await search.all()
+            found += try await search.gone(try await Checkout(".", git: search.git), besides: found)
+        } catch let error as CoveyError where [.invalid, .unsupported, .denied].contains(error.code) {
+            // Not in a checkout of one's own, or without git: those that have a machine.
+            found = try await client.machines.list().compactMap { Workspace($0) }
         }
+        let columns: [Column<Workspace>] = [
+            Column("NAME") { $0.name },
+            Column("MACHINE") { $0.machine ?? "-" },
+            Column("STATE") { $0.phase?.rawValue ?? "gone" },
+            Column("IMAGE") { $0.image ?? "-" },
+            Column("OPENED") { String($0.base.prefix(12)) },
+            Column("PATH") { $0.path.isEmpty ? "-" : $0.path },
+            Column("CHECKOUT") { GuestText.plain($0.folder) },
+        ]
+        try global.printed.list(found, columns) { $0.name }
     }
 }
 
 /// `covey workspace diff`.
-struct WorkspaceDiffCommand: Verb {
+struct WorkspaceDiffCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "diff", abstract: "Show the changes made in a workspace since it was opened.",
         discussion: """
@@ -114,33 +111,31 @@ struct WorkspaceDiffCommand: Verb {
         var files: [File]
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
-                let works = try await session.read(most: limit.maxSize)
-                guard global.printed.format == .table else { return try await list(works, session.workspace) }
-                for work in works {
-                    let prefix = work.part.path.isEmpty ? "" : "\(work.part.path)/"
-                    let (scratch, old) = (work.part.scratch, work.part.opened)
-                    let bytes =
-                        stat
-                        ? try await scratch.difference(old, work.newest, prefix: prefix, options: ["--stat"])
-                        : try await scratch.difference(old, work.newest, prefix: prefix)
-                    if bytes.isEmpty { continue }
-                    // A summary's paths have no prefix.
-                    if stat, !prefix.isEmpty {
-                        Standard.output("submodule \(GuestText.plain(work.part.path)):\n")
-                    }
-                    if Standard.isTerminal(1) {
-                        let text = String(decoding: bytes, as: UTF8.self)
-                        let plain = global.noColor || ProcessEnvironment["NO_COLOR"] != nil || stat
-                        Standard.styledOutput(plain ? GuestText.lines(text) : GuestText.coloured(bytes))
-                    } else {
-                        try await StandardStreams().write(1, bytes)
-                    }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
+            let works = try await session.read(most: limit.maxSize)
+            guard global.printed.format == .table else { return try await list(works, session.workspace) }
+            for work in works {
+                let prefix = work.part.path.isEmpty ? "" : "\(work.part.path)/"
+                let (scratch, old) = (work.part.scratch, work.part.opened)
+                let bytes =
+                    stat
+                    ? try await scratch.difference(old, work.newest, prefix: prefix, options: ["--stat"])
+                    : try await scratch.difference(old, work.newest, prefix: prefix)
+                if bytes.isEmpty { continue }
+                // A summary's paths have no prefix.
+                if stat, !prefix.isEmpty {
+                    Standard.output("submodule \(GuestText.plain(work.part.path)):\n")
                 }
-                return 0
+                if Standard.isTerminal(1) {
+                    let text = String(decoding: bytes, as: UTF8.self)
+                    let plain = global.noColor || ProcessEnvironment["NO_COLOR"] != nil || stat
+                    Standard.styledOutput(plain ? GuestText.lines(text) : GuestText.coloured(bytes))
+                } else {
+                    try await StandardStreams().write(1, bytes)
+                }
             }
+            return 0
         }
     }
 

@@ -5,7 +5,7 @@ internal import CoveySystem
 internal import Glibc
 
 /// `covey workspace pull`.
-struct WorkspacePullCommand: Verb {
+struct WorkspacePullCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "pull",
         abstract: "Pull a workspace's commits and uncommitted changes into the checkout's repository.",
@@ -32,30 +32,28 @@ struct WorkspacePullCommand: Verb {
         var parts: [PulledPart]
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
-                let branch = try await checked(branch, session) ?? session.names.branch
-                if let patch, try await isThere(patch) {
-                    throw CoveyError(.conflict, "file \(patch) already exists", remedy: "choose another file name")
-                }
-                let pulls = try await session.read(most: limit.maxSize).map { WorkspacePull(work: $0, branch: branch) }
-                // All that came is kept before any branch is looked at.
-                for pull in pulls { try await pull.keep() }
-                var decided: [(WorkspacePull, BranchUpdate)] = []
-                for pull in pulls { decided.append((pull, try await pull.decide())) }
-                var parts: [PulledPart] = []
-                for (pull, update) in decided { parts.append(try await pull.move(update)) }
-                if let patch { try await write(patch, pulls) }
-                let place = "\(session.workspace.machine ?? session.workspace.name):\(session.workspace.path)"
-                for path in pulls.flatMap(\.work.innerPaths).map({ GuestText.plain($0) }) {
-                    note(
-                        "\(path) is a repository created in the VM and was not pulled; copy it with: covey cp "
-                            + "\(place)/\(path) .")
-                }
-                try tell(parts, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
-                return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
+            let branch = try await checked(branch, session) ?? session.names.branch
+            if let patch, try await isThere(patch) {
+                throw CoveyError(.conflict, "file \(patch) already exists", remedy: "choose another file name")
             }
+            let pulls = try await session.read(most: limit.maxSize).map { WorkspacePull(work: $0, branch: branch) }
+            // All that came is kept before any branch is looked at.
+            for pull in pulls { try await pull.keep() }
+            var decided: [(WorkspacePull, BranchUpdate)] = []
+            for pull in pulls { decided.append((pull, try await pull.decide())) }
+            var parts: [PulledPart] = []
+            for (pull, update) in decided { parts.append(try await pull.move(update)) }
+            if let patch { try await write(patch, pulls) }
+            let place = "\(session.workspace.machine ?? session.workspace.name):\(session.workspace.path)"
+            for path in pulls.flatMap(\.work.innerPaths).map({ GuestText.plain($0) }) {
+                note(
+                    "\(path) is a repository created in the VM and was not pulled; copy it with: covey cp "
+                        + "\(place)/\(path) .")
+            }
+            try tell(parts, session.workspace, hasGit: pulls.first?.work.hasGit ?? true)
+            return 0
         }
     }
 
@@ -115,7 +113,7 @@ struct WorkspacePullCommand: Verb {
 }
 
 /// `covey workspace push`.
-struct WorkspacePushCommand: Verb {
+struct WorkspacePushCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "push", abstract: "Push the checkout's new commits to a branch in the workspace.",
         discussion: """
@@ -137,18 +135,16 @@ struct WorkspacePushCommand: Verb {
         var commit: String
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
-                try session.requireRunning()
-                let pushed = try await push(session)
-                if global.printed.format == .table {
-                    Standard.output("branch \(pushed.branch): now \(pushed.commit.prefix(12)) in the VM\n")
-                } else {
-                    try global.printed.mutated(pushed, name: pushed.branch)
-                }
-                return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await WorkspaceSession.with(client, chosen.workspace, folder: chosen.directory) { session in
+            try session.requireRunning()
+            let pushed = try await push(session)
+            if global.printed.format == .table {
+                Standard.output("branch \(pushed.branch): now \(pushed.commit.prefix(12)) in the VM\n")
+            } else {
+                try global.printed.mutated(pushed, name: pushed.branch)
             }
+            return 0
         }
     }
 

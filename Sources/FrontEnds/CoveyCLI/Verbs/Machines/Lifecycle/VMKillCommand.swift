@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm kill`.
-struct VMKillCommand: Verb {
+struct VMKillCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "kill", abstract: "Kill VMs, or send a signal to their commands.",
         discussion: """
@@ -27,18 +27,16 @@ struct VMKillCommand: Verb {
         if powerOff, signal != nil { throw ValidationError("--power-off cannot be used with --signal") }
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(vms) { name in
-                let number = signal?.number == 9 ? nil : signal?.number
-                let asked = try await client.machines.kill(name, signal: number, powerOff: powerOff)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                let effects = EffectWait(client: client)
-                if asked.operation != nil, asked.subject.spec.removeWhenStopped {
-                    try await effects.runEnded(asked.subject)
-                }
-                try global.printed.mutated(try await effects.current(asked.subject), name: name)
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(vms) { name in
+            let number = signal?.number == 9 ? nil : signal?.number
+            let asked = try await client.machines.kill(name, signal: number, powerOff: powerOff)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            let effects = EffectWait(client: client)
+            if asked.operation != nil, asked.subject.spec.removeWhenStopped {
+                try await effects.runEnded(asked.subject)
             }
+            try global.printed.mutated(try await effects.current(asked.subject), name: name)
         }
     }
 }

@@ -4,7 +4,7 @@ internal import CoveyModel
 internal import Glibc
 
 /// `covey vm prune`.
-struct VMPruneCommand: Verb {
+struct VMPruneCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "prune", abstract: "Delete all stopped and failed VMs with their disks.",
         discussion: """
@@ -32,25 +32,23 @@ struct VMPruneCommand: Verb {
         return machine.metadata.labels[WorkspaceNames.Label.name] == nil
     }
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let unused = try await client.machines.list(labels: label.map).filter(VMPruneCommand.isUnused)
-            if !dryRun, !force, !unused.isEmpty, Standard.isTerminal(STDIN_FILENO) { try await confirm(unused) }
-            var deleted: [VirtualMachine] = []
-            var code: Int32 = 0
-            for machine in unused {
-                do {
-                    if try await delete(machine.metadata.id.description, client) { deleted.append(machine) }
-                } catch let error as CoveyError {
-                    if error.code == .notFound { continue }
-                    Standard.error(ErrorText.lines(error))
-                    if code == 0 { code = error.code.exitCode }
-                    if error.code == .cancelled { break }
-                }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let unused = try await client.machines.list(labels: label.map).filter(VMPruneCommand.isUnused)
+        if !dryRun, !force, !unused.isEmpty, Standard.isTerminal(STDIN_FILENO) { try await confirm(unused) }
+        var deleted: [VirtualMachine] = []
+        var code: Int32 = 0
+        for machine in unused {
+            do {
+                if try await delete(machine.metadata.id.description, client) { deleted.append(machine) }
+            } catch let error as CoveyError {
+                if error.code == .notFound { continue }
+                Standard.error(ErrorText.lines(error))
+                if code == 0 { code = error.code.exitCode }
+                if error.code == .cancelled { break }
             }
-            try global.printed.mutated(deleted) { $0.metadata.name }
-            return code
         }
+        try global.printed.mutated(deleted) { $0.metadata.name }
+        return code
     }
 
     /// Returns false for a VM that has come into use since it was listed.

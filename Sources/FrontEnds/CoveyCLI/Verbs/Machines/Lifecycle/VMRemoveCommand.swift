@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm rm`.
-struct VMRemoveCommand: Verb {
+struct VMRemoveCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Delete VMs and their disks.", discussion: "Example: covey vm rm -f web",
         aliases: ["delete"])
@@ -16,13 +16,11 @@ struct VMRemoveCommand: Verb {
     @Argument(help: "The VMs.")
     var vms: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(vms) { name in
-                let asked = try await client.machines.delete(name, force: force)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                try global.printed.mutated(asked.subject, name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(vms) { name in
+            let asked = try await client.machines.delete(name, force: force)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            try global.printed.mutated(asked.subject, name: name)
         }
     }
 }

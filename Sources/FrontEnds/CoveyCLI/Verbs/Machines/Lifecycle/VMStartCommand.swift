@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm start`.
-struct VMStartCommand: Verb {
+struct VMStartCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "start", abstract: "Start VMs.",
         discussion: """
@@ -26,13 +26,11 @@ struct VMStartCommand: Verb {
     @Argument(help: "The VMs.")
     var vms: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(vms) { name in
-                let asked = try await client.machines.start(name, cold: cold)
-                try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
-                try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
-            }
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(vms) { name in
+            let asked = try await client.machines.start(name, cold: cold)
+            try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
+            try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
         }
     }
 }

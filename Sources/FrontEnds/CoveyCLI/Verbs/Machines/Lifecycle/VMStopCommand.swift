@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm stop`.
-struct VMStopCommand: Verb {
+struct VMStopCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "stop", abstract: "Stop VMs.", discussion: "Example: covey vm stop --timeout 30s web")
 
@@ -20,17 +20,15 @@ struct VMStopCommand: Verb {
     @Argument(help: "The VMs.")
     var vms: [String]
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            try await forEach(vms) { name in
-                let asked = try await client.machines.stop(name, timeout: timeout?.duration, force: force)
-                try await client.finishShowing(asked.operation, quiet: global.quiet)
-                let effects = EffectWait(client: client)
-                if asked.operation != nil, asked.subject.spec.removeWhenStopped {
-                    try await effects.runEnded(asked.subject)
-                }
-                try global.printed.mutated(try await effects.current(asked.subject), name: name)
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(vms) { name in
+            let asked = try await client.machines.stop(name, timeout: timeout?.duration, force: force)
+            try await client.finishShowing(asked.operation, quiet: global.quiet)
+            let effects = EffectWait(client: client)
+            if asked.operation != nil, asked.subject.spec.removeWhenStopped {
+                try await effects.runEnded(asked.subject)
             }
+            try global.printed.mutated(try await effects.current(asked.subject), name: name)
         }
     }
 }

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey ps`.
-struct PsCommand: Verb {
+struct PsCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ps", abstract: "List running VMs.",
         discussion: "Example: covey ps -a")
@@ -13,14 +13,11 @@ struct PsCommand: Verb {
     @Flag(name: .shortAndLong, help: "Include VMs that are not running.")
     var all = false
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machines = try await client.machines.list()
-            let shown = machines.filter { all || !$0.status.phase.isDown }
-            try global.printed.list(shown, try await MachineColumns.columns(for: shown, of: client)) {
-                $0.metadata.name
-            }
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let machines = try await client.machines.list()
+        let shown = machines.filter { all || !$0.status.phase.isDown }
+        try global.printed.list(shown, try await MachineColumns.columns(for: shown, of: client)) {
+            $0.metadata.name
         }
     }
 }

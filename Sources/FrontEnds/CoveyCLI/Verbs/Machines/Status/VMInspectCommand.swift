@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm inspect`.
-struct VMInspectCommand: Verb {
+struct VMInspectCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "inspect", abstract: "Show the details of a VM.",
         discussion: "Example: covey vm inspect -o json web")
@@ -13,15 +13,12 @@ struct VMInspectCommand: Verb {
     @Argument(help: "The VM.")
     var vm: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machine = try await client.machines.get(vm)
-            // Comments of YAML, for people.
-            if global.printed.format == .table {
-                for line in machine.lineage { Standard.output("# \(line)\n") }
-            }
-            try global.printed.object(machine, name: machine.metadata.name)
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let machine = try await client.machines.get(vm)
+        // Comments of YAML, for people.
+        if global.printed.format == .table {
+            for line in machine.lineage { Standard.output("# \(line)\n") }
         }
+        try global.printed.object(machine, name: machine.metadata.name)
     }
 }

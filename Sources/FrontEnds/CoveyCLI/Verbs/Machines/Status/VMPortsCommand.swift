@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm ports`.
-struct VMPortsCommand: Verb {
+struct VMPortsCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "ports", abstract: "List a VM's listening and published ports.",
         discussion: "Example: covey vm ports web")
@@ -13,40 +13,38 @@ struct VMPortsCommand: Verb {
     @Argument(help: "The VM.")
     var vm: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machine = try await client.machines.get(vm)
-            var listening: [ListeningPort] = []
-            do {
-                listening = try await client.machines.listeningPorts(machine.metadata.id.description)
-            } catch let error as CoveyError where [.conflict, .unavailable, .unsupported].contains(error.code) {
-                // What is published is known without the guest.
-                Standard.error(
-                    "covey: cannot list the listening ports of vm \(machine.metadata.name): \(error.message)\n")
-            }
-            let nodes = client.isClusterWide ? try? await client.nodes.list() : nil
-            let node = machine.status.node.map { id in nodes?.first { $0.metadata.id == id }?.metadata.name ?? "\(id)" }
-            let columns: [Column<MachinePort>] = [
-                Column("PORT") { "\($0.port)/\($0.transport.rawValue)" },
-                Column("LISTENS") { $0.address?.description ?? "-" },
-                Column("PROGRAM") { port in
-                    guard let program = port.program else { return "-" }
-                    return port.pid.map { "\(program) (\($0))" } ?? program
-                },
-                Column("REACHED AT") { $0.reachable.isEmpty ? "-" : $0.reachable.joined(separator: ", ") },
-                Column("PUBLISHED") { port in
-                    port.published.isEmpty ? "-" : port.published.map(\.description).joined(separator: ", ")
-                },
-                Column("NODE") { $0.node ?? "-" },
-                Column("ON EVERY NODE") { port in
-                    port.clusterPorts.isEmpty ? "-" : port.clusterPorts.map(\.description).joined(separator: ", ")
-                },
-            ]
-            try global.printed.list(MachinePort.all(of: machine, listening: listening, node: node), columns) {
-                "\($0.port)/\($0.transport.rawValue)"
-            }
-            return 0
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let machine = try await client.machines.get(vm)
+        var listening: [ListeningPort] = []
+        do {
+            listening = try await client.machines.listeningPorts(machine.metadata.id.description)
+        } catch let error as CoveyError where [.conflict, .unavailable, .unsupported].contains(error.code) {
+            // What is published is known without the guest.
+            Standard.error(
+                "covey: cannot list the listening ports of vm \(machine.metadata.name): \(error.message)\n")
         }
+        let nodes = client.isClusterWide ? try? await client.nodes.list() : nil
+        let node = machine.status.node.map { id in nodes?.first { $0.metadata.id == id }?.metadata.name ?? "\(id)" }
+        let columns: [Column<MachinePort>] = [
+            Column("PORT") { "\($0.port)/\($0.transport.rawValue)" },
+            Column("LISTENS") { $0.address?.description ?? "-" },
+            Column("PROGRAM") { port in
+                guard let program = port.program else { return "-" }
+                return port.pid.map { "\(program) (\($0))" } ?? program
+            },
+            Column("REACHED AT") { $0.reachable.isEmpty ? "-" : $0.reachable.joined(separator: ", ") },
+            Column("PUBLISHED") { port in
+                port.published.isEmpty ? "-" : port.published.map(\.description).joined(separator: ", ")
+            },
+            Column("NODE") { $0.node ?? "-" },
+            Column("ON EVERY NODE") { port in
+                port.clusterPorts.isEmpty ? "-" : port.clusterPorts.map(\.description).joined(separator: ", ")
+            },
+        ]
+        try global.printed.list(MachinePort.all(of: machine, listening: listening, node: node), columns) {
+            "\($0.port)/\($0.transport.rawValue)"
+        }
+        return 0
     }
 }
 

@@ -3,7 +3,7 @@ internal import CoveyClient
 internal import CoveyModel
 
 /// `covey vm timeline`.
-struct VMTimelineCommand: Verb {
+struct VMTimelineCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "timeline", abstract: "Show the duration of each stage of a VM's last start.",
         discussion: "Example: covey vm timeline web")
@@ -13,15 +13,12 @@ struct VMTimelineCommand: Verb {
     @Argument(help: "The VM.")
     var vm: String
 
-    func perform() async throws -> Int32 {
-        try await global.connect { client in
-            let machine = try await client.machines.get(vm)
-            let stages = machine.status.timeline
-            switch global.printed.format {
-            case .table: Standard.output(TimelineDrawing.text(stages))
-            case .json, .yaml, .name: try global.printed.list(stages, []) { $0.stage }
-            }
-            return 0
+    func perform(with client: CoveyClient) async throws {
+        let machine = try await client.machines.get(vm)
+        let stages = machine.status.timeline
+        switch global.printed.format {
+        case .table: Standard.output(TimelineDrawing.text(stages))
+        case .json, .yaml, .name: try global.printed.list(stages, []) { $0.stage }
         }
     }
 }
