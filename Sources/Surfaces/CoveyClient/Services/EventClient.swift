@@ -1,6 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
+internal import SwiftProtobuf
 
 extension CoveyClient { package var events: EventClient { EventClient(client: self) } }
 
@@ -14,13 +15,11 @@ package struct EventClient: ServiceClient {
         var all: [Event] = []
         var token = ""
         repeat {
-            var message = Covey_V1_ListEventsRequest()
-            message.tenant = tenant
-            message.filter = Covey_V1_EventFilter(filter)
-            message.pageToken = token
-            let request = message
+            let request = Covey_V1_ListEventsRequest.with {
+                ($0.tenant, $0.filter, $0.pageToken) = (tenant, Covey_V1_EventFilter(filter), token)
+            }
             let answer = try await client.repeatable { try await rpc.list(request, options: options) }
-            all += try answer.items.converted { item throws(CoveyError) in try Event(item) }
+            all += try answer.items.map { try Event($0) }
             token = answer.nextPageToken
         } while !token.isEmpty
         return all
@@ -30,10 +29,9 @@ package struct EventClient: ServiceClient {
     package func watch(
         _ filter: EventFilter = EventFilter(), output: @escaping @Sendable (Event) async throws -> Void
     ) async throws {
-        var message = Covey_V1_WatchEventsRequest()
-        message.tenant = tenant
-        message.filter = Covey_V1_EventFilter(filter)
-        let request = message
+        let request = Covey_V1_WatchEventsRequest.with {
+            ($0.tenant, $0.filter) = (tenant, Covey_V1_EventFilter(filter))
+        }
         try await client.once {
             try await rpc.watch(request, options: streamOptions) { response in
                 for try await event in response.messages { try await output(try Event(event)) }

@@ -1,6 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
+internal import SwiftProtobuf
 internal import Synchronization
 
 extension CoveyClient { package var execs: ExecClient { ExecClient(client: self) } }
@@ -44,9 +45,7 @@ package struct ExecClient: ServiceClient {
         start.program = Covey_V1_Program(program)
         start.detach = detach
         if let size { start.size = Covey_V1_TerminalSize(size) }
-        var message = Covey_V1_ExecRequest()
-        message.start = start
-        let first = message
+        let first = Covey_V1_ExecRequest.with { $0.start = start }
         let progress = Mutex((isSent: false, isAnswered: false))
         let relay = Relay(source: source, output: output)
         do {
@@ -56,9 +55,7 @@ package struct ExecClient: ServiceClient {
                     progress.withLock { $0.isSent = true }
                     if detach { return }
                     try await relay.feed { input in
-                        var message = Covey_V1_ExecRequest()
-                        message.input = Covey_V1_ExecInput(input)
-                        try await writer.write(message)
+                        try await writer.write(.with { $0.input = Covey_V1_ExecInput(input) })
                     }
                 } onResponse: { response in
                     try await relay.receive(response, endless: !detach) { progress.withLock { $0.isAnswered = true } }
@@ -108,17 +105,13 @@ package struct ExecClient: ServiceClient {
         }
         if let recent { start.recent = recent }
         if let size { start.size = Covey_V1_TerminalSize(size) }
-        var message = Covey_V1_AttachRequest()
-        message.start = start
-        let first = message
+        let first = Covey_V1_AttachRequest.with { $0.start = start }
         let relay = Relay(source: source, output: output)
         return try await client.once {
             try await rpc.attach(options: streamOptions) { writer in
                 try await writer.write(first)
                 try await relay.feed { input in
-                    var message = Covey_V1_AttachRequest()
-                    message.input = Covey_V1_ExecInput(input)
-                    try await writer.write(message)
+                    try await writer.write(.with { $0.input = Covey_V1_ExecInput(input) })
                 }
             } onResponse: { response in
                 try await relay.receive(response, endless: true)
@@ -128,14 +121,9 @@ package struct ExecClient: ServiceClient {
 
     /// The programs that Covey started in a guest.
     package func list(_ name: String) async throws -> [ExecRecord] {
-        var message = Covey_V1_ListExecsRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_ListExecsRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable {
-            try await rpc.listExecs(request, options: options).items.converted { item throws(CoveyError) in
-                try ExecRecord(item)
-            }
+            try await rpc.listExecs(request, options: options).items.map { try ExecRecord($0) }
         }
     }
 
@@ -164,8 +152,7 @@ package struct ExecClient: ServiceClient {
         message.follow = follow
         if let since { message.since = .init(since) }
         if let tail { message.tail = Int64(tail) }
-        let request = message
-        try await client.once {
+        try await client.once { [request = message] in
             try await rpc.logs(request, options: streamOptions) { response in
                 for try await chunk in response.messages { try await output(try LogChunk(chunk)) }
             }

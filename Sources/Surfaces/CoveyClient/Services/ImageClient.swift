@@ -24,8 +24,7 @@ package struct ImageClient: ServiceClient {
         if let name { message.name = name }
         message.source = Covey_V1_ImageSource(source)
         message.labels = labels
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.build(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
         }
@@ -33,33 +32,24 @@ package struct ImageClient: ServiceClient {
 
     /// An image by name or id.
     package func get(_ name: String) async throws -> Image {
-        var message = Covey_V1_GetImageRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetImageRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Image(try await rpc.get(request, options: options)) }
     }
 
     /// All images, by name.
     package func list() async throws -> [Image] {
         try await client.pages { token in
-            var message = Covey_V1_ListImagesRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListImagesRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Image(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Image($0) }, answer.nextPageToken)
         }
     }
 
     /// Asks for an image to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Image> {
-        var message = Covey_V1_DeleteImageRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeleteImageRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         return try await client.repeatable {
             let answer = try await rpc.delete(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
@@ -90,9 +80,7 @@ package struct ImageClient: ServiceClient {
         header.file = file
         header.choices = Covey_V1_ImageChoices(choices)
         header.labels = labels
-        var message = Covey_V1_RegisterImageRequest()
-        message.header = header
-        let first = message
+        let first = Covey_V1_RegisterImageRequest.with { $0.header = header }
         // A stream cannot be sent twice, so this call is not repeated.
         return try await client.once {
             let answer = try await rpc.register(options: streamOptions) { writer in
@@ -120,8 +108,7 @@ package struct ImageClient: ServiceClient {
         message.machine = machine
         message.name = name
         message.labels = labels
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.promote(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
         }
@@ -138,8 +125,7 @@ package struct ImageClient: ServiceClient {
         message.entry = Covey_V1_CatalogReference(entry)
         if let name { message.name = name }
         message.labels = labels
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.pullEntry(request, options: options)
             return (try Image(answer.image), answer.hasOperation ? try Operation(answer.operation) : nil)
         }
@@ -154,10 +140,9 @@ package struct ImageClient: ServiceClient {
         if let catalog { message.catalog = catalog }
         message.kinds = kinds.map(\.wire)
         message.insecure = insecure
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await catalogs.list(request, options: options)
-            return try answer.items.converted { item throws(CoveyError) in try CatalogEntry(item) }
+            return try answer.items.map { try CatalogEntry($0) }
         }
     }
 
@@ -171,8 +156,7 @@ package struct ImageClient: ServiceClient {
         message.image = image
         message.name = name
         message.labels = labels
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.tag(request, options: options)
             return Mutation(subject: try Image(answer.image), operation: try Operation(answer.operation))
         }
@@ -183,17 +167,12 @@ package struct ImageClient: ServiceClient {
     package func prune(
         all: Bool = false, dryRun: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> [PrunedItem] {
-        var message = Covey_V1_PruneImagesRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.all = all
-        message.dryRun = dryRun
-        let request = message
+        let request = Covey_V1_PruneImagesRequest.with {
+            ($0.tenant, $0.requestID, $0.all, $0.dryRun) = (tenant, requestID, all, dryRun)
+        }
         // A repeat would not know what the first try removed; and it takes as long as removing does.
         return try await client.once {
-            try await rpc.prune(request, options: streamOptions).items.converted { item throws(CoveyError) in
-                try PrunedItem(item)
-            }
+            try await rpc.prune(request, options: streamOptions).items.map { try PrunedItem($0) }
         }
     }
 
@@ -210,8 +189,7 @@ package struct ImageClient: ServiceClient {
         message.plainHTTP = plainHTTP
         if let credentials { message.credentials = Covey_V1_RegistryCredentials(credentials) }
         message.labels = labels
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await registries.pull(request, options: options)
             return (try Image(answer.image), answer.hasOperation ? try Operation(answer.operation) : nil)
         }
@@ -221,10 +199,7 @@ package struct ImageClient: ServiceClient {
     package func export(
         _ name: String, output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
-        var message = Covey_V1_ExportImageRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_ExportImageRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         try await client.once {
             try await registries.export(request, options: streamOptions) { response in
                 for try await part in response.messages { try await output([UInt8](part.data)) }

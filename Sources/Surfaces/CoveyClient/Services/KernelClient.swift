@@ -25,24 +25,18 @@ package struct KernelClient: ServiceClient {
         case .catalog(let entry): header.catalog = Covey_V1_CatalogReference(entry)
         case .file(let file, _, _): header.file = file
         }
-        var message = Covey_V1_ImportKernelRequest()
-        message.header = header
-        let first = message
+        let first = Covey_V1_ImportKernelRequest.with { $0.header = header }
         // A stream cannot be sent twice, so this call is not repeated.
         return try await client.once {
             let answer = try await rpc.importKernel(options: streamOptions) { writer in
                 try await writer.write(first)
                 guard case .file(_, let bytes, let modules) = source else { return }
                 while let part = try await bytes() {
-                    var message = Covey_V1_ImportKernelRequest()
-                    message.file = Data(part)
-                    try await writer.write(message)
+                    try await writer.write(.with { $0.file = Data(part) })
                 }
                 guard let modules else { return }
                 while let part = try await modules() {
-                    var message = Covey_V1_ImportKernelRequest()
-                    message.modules = Data(part)
-                    try await writer.write(message)
+                    try await writer.write(.with { $0.modules = Data(part) })
                 }
             }
             return Mutation(subject: try Kernel(answer.kernel), operation: try Operation(answer.operation))
@@ -51,33 +45,24 @@ package struct KernelClient: ServiceClient {
 
     /// A kernel by name or id.
     package func get(_ name: String) async throws -> Kernel {
-        var message = Covey_V1_GetKernelRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetKernelRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Kernel(try await rpc.get(request, options: options)) }
     }
 
     /// All kernels, by name.
     package func list() async throws -> [Kernel] {
         try await client.pages { token in
-            var message = Covey_V1_ListKernelsRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListKernelsRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Kernel(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Kernel($0) }, answer.nextPageToken)
         }
     }
 
     /// Asks for a kernel to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Kernel> {
-        var message = Covey_V1_DeleteKernelRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeleteKernelRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         return try await client.repeatable {
             let answer = try await rpc.delete(request, options: options)
             return Mutation(subject: try Kernel(answer.kernel), operation: try Operation(answer.operation))
@@ -86,11 +71,9 @@ package struct KernelClient: ServiceClient {
 
     /// Makes a kernel that of machines that name none.
     package func setDefault(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Kernel {
-        var message = Covey_V1_SetDefaultKernelRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_SetDefaultKernelRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         return try await client.repeatable { try Kernel(try await rpc.setDefault(request, options: options)) }
     }
 

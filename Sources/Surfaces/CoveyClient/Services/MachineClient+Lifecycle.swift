@@ -39,8 +39,7 @@ extension MachineClient {
         var message = Covey_V1_ForkVirtualMachineRequest(client, name, requestID)
         if let count { message.count = Int64(count) }
         if let newName { message.newName = newName }
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.fork(request, options: options)
             return AskedFork(
                 mutation: Mutation(

@@ -30,20 +30,16 @@ package struct MachineClient: ServiceClient {
 
     /// A machine by name or id.
     package func get(_ name: String) async throws -> VirtualMachine {
-        var message = Covey_V1_GetVirtualMachineRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetVirtualMachineRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try VirtualMachine(try await rpc.get(request, options: options)) }
     }
 
     /// All machines with the labels, by name.
     package func list(labels: [String: String] = [:]) async throws -> [VirtualMachine] {
         let conversions = try await client.pages { token in
-            var message = Covey_V1_ListVirtualMachinesRequest()
-            message.tenant = tenant
-            message.labels = labels
-            message.pageToken = token
+            let message = Covey_V1_ListVirtualMachinesRequest.with {
+                ($0.tenant, $0.labels, $0.pageToken) = (tenant, labels, token)
+            }
             let answer = try await rpc.list(message, options: options)
             // A page is converted while the daemon reads the next.
             let conversion = Task { try answer.items.map { try VirtualMachine($0) } }
@@ -62,8 +58,7 @@ package struct MachineClient: ServiceClient {
         var message = Covey_V1_WatchVirtualMachinesRequest()
         message.tenant = tenant
         if let name { message.name = name }
-        let request = message
-        let result = try await client.once {
+        let result = try await client.once { [request = message] in
             try await rpc.watch(request, options: streamOptions) { response -> Result? in
                 for try await event in response.messages {
                     client.outage.end()
@@ -131,12 +126,9 @@ package struct MachineClient: ServiceClient {
     package func rename(
         _ name: String, to newName: String, requestID: String = CoveyClient.requestID()
     ) async throws -> VirtualMachine {
-        var message = Covey_V1_RenameVirtualMachineRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        message.newName = newName
-        let request = message
+        let request = Covey_V1_RenameVirtualMachineRequest.with {
+            ($0.tenant, $0.requestID, $0.name, $0.newName) = (tenant, requestID, name, newName)
+        }
         return try await client.mutate { try await rpc.rename(request, options: options) }.subject
     }
 
@@ -155,27 +147,17 @@ package struct MachineClient: ServiceClient {
 
     /// What the programs in a machine listen on.
     package func listeningPorts(_ name: String) async throws -> [ListeningPort] {
-        var message = Covey_V1_ListPortsRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_ListPortsRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable {
-            try await rpc.listPorts(request, options: options).items.converted { item throws(CoveyError) in
-                try ListeningPort(item)
-            }
+            try await rpc.listPorts(request, options: options).items.map { try ListeningPort($0) }
         }
     }
 
     /// What machines have used; of all that run where none is named.
     package func stats(_ names: [String] = []) async throws -> [MachineUse] {
-        var message = Covey_V1_GetFiguresRequest()
-        message.tenant = tenant
-        message.names = names
-        let request = message
+        let request = Covey_V1_GetFiguresRequest.with { ($0.tenant, $0.names) = (tenant, names) }
         return try await client.repeatable {
-            try await rpc.getFigures(request, options: options).items.converted { item throws(CoveyError) in
-                try MachineUse(item)
-            }
+            try await rpc.getFigures(request, options: options).items.map { try MachineUse($0) }
         }
     }
 

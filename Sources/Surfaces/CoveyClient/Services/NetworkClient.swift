@@ -1,5 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import SwiftProtobuf
 
 extension CoveyClient { package var networks: NetworkClient { NetworkClient(client: self) } }
 
@@ -17,23 +18,16 @@ package struct NetworkClient: ServiceClient {
 
     /// A network by name or id.
     package func get(_ name: String) async throws -> Network {
-        var message = Covey_V1_GetNetworkRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetNetworkRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Network(try await rpc.get(request, options: options)) }
     }
 
     /// All networks, by name.
     package func list() async throws -> [Network] {
         try await client.pages { token in
-            var message = Covey_V1_ListNetworksRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListNetworksRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Network(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Network($0) }, answer.nextPageToken)
         }
     }
 
@@ -47,11 +41,9 @@ package struct NetworkClient: ServiceClient {
 
     /// Removes a network.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws {
-        var message = Covey_V1_DeleteNetworkRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeleteNetworkRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         _ = try await client.repeatable { try await rpc.delete(request, options: options) }
     }
 }

@@ -21,10 +21,9 @@ package struct NodeClient: ServiceClient {
     /// All nodes of the daemon's store, by name.
     package func list() async throws -> [Node] {
         try await client.pages { token in
-            var message = Covey_V1_ListNodesRequest()
-            message.pageToken = token
+            let message = Covey_V1_ListNodesRequest.with { $0.pageToken = token }
             let answer = try await monitoring.listNodes(message, options: options)
-            return (try answer.items.converted { item throws(CoveyError) in try Node(item) }, answer.nextPageToken)
+            return (try answer.items.map { try Node($0) }, answer.nextPageToken)
         }
     }
 
@@ -36,10 +35,7 @@ package struct NodeClient: ServiceClient {
 
     /// Each node's verdict on a VM; empty if it does not wait for the scheduler.
     package func explainPlacement(of name: String) async throws -> [NodeVerdict] {
-        var message = Covey_V1_ExplainPlacementRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_ExplainPlacementRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable {
             try await rpc.explain(request, options: options).nodes.map { NodeVerdict($0) }
         }

@@ -1,6 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
 internal import GRPCCore
+internal import SwiftProtobuf
 
 extension CoveyClient { package var operations: OperationClient { OperationClient(client: self) } }
 
@@ -11,23 +12,16 @@ package struct OperationClient: ServiceClient {
 
     /// An operation by id.
     package func get(_ id: String) async throws -> Operation {
-        var message = Covey_V1_GetOperationRequest()
-        message.tenant = tenant
-        message.id = id
-        let request = message
+        let request = Covey_V1_GetOperationRequest.with { ($0.tenant, $0.id) = (tenant, id) }
         return try await client.repeatable { try Operation(try await rpc.get(request, options: options)) }
     }
 
     /// All operations, oldest first.
     package func list() async throws -> [Operation] {
         try await client.pages { token in
-            var message = Covey_V1_ListOperationsRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListOperationsRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Operation(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Operation($0) }, answer.nextPageToken)
         }
     }
 
@@ -42,10 +36,7 @@ package struct OperationClient: ServiceClient {
     private func watchOnce(
         _ id: String, _ change: @escaping @Sendable (Operation) async throws -> Void
     ) async throws -> Operation {
-        var message = Covey_V1_WatchOperationRequest()
-        message.tenant = tenant
-        message.id = id
-        let request = message
+        let request = Covey_V1_WatchOperationRequest.with { ($0.tenant, $0.id) = (tenant, id) }
         let last = try await client.once {
             try await rpc.watch(request, options: streamOptions) { response -> Operation? in
                 var last: Operation?
@@ -83,11 +74,9 @@ package struct OperationClient: ServiceClient {
     package func cancel(_ id: String, requestID: String = CoveyClient.requestID()) async throws -> Operation {
         // Somebody who interrupts a command does not want to wait for the daemon to come back.
         if let reason = client.endpoint.flatMap(CoveyClient.unreachable) { throw reason }
-        var message = Covey_V1_CancelOperationRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.id = id
-        let request = message
+        let request = Covey_V1_CancelOperationRequest.with {
+            ($0.tenant, $0.requestID, $0.id) = (tenant, requestID, id)
+        }
         return try await client.repeatable { try Operation(try await rpc.cancel(request, options: options)) }
     }
 }

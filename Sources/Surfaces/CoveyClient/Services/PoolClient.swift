@@ -1,5 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import SwiftProtobuf
 
 extension CoveyClient { package var pools: PoolClient { PoolClient(client: self) } }
 
@@ -26,43 +27,31 @@ package struct PoolClient: ServiceClient {
 
     /// A pool by name or id.
     package func get(_ name: String) async throws -> Pool {
-        var message = Covey_V1_GetPoolRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetPoolRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Pool(try await rpc.get(request, options: options)) }
     }
 
     /// All pools, by name.
     package func list() async throws -> [Pool] {
         try await client.pages { token in
-            var message = Covey_V1_ListPoolsRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListPoolsRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (try answer.items.converted { item throws(CoveyError) in try Pool(item) }, answer.nextPageToken)
+            return (try answer.items.map { try Pool($0) }, answer.nextPageToken)
         }
     }
 
     /// Wants another number of machines to wait.
     package func resize(_ name: String, to size: Int, requestID: String = CoveyClient.requestID()) async throws -> Pool
     {
-        var message = Covey_V1_ResizePoolRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        message.size = Int64(size)
-        let request = message
+        let request = Covey_V1_ResizePoolRequest.with {
+            ($0.tenant, $0.requestID, $0.name, $0.size) = (tenant, requestID, name, Int64(size))
+        }
         return try await client.repeatable { try Pool(try await rpc.resize(request, options: options)) }
     }
 
     /// Removes a pool with the machines that wait in it.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws {
-        var message = Covey_V1_DeletePoolRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeletePoolRequest.with { ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name) }
         _ = try await client.repeatable { try await rpc.delete(request, options: options) }
     }
 
@@ -78,8 +67,7 @@ package struct PoolClient: ServiceClient {
         message.requestID = requestID
         message.name = pool
         if let newName { message.newName = newName }
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.take(request, options: options)
             return Mutation(
                 subject: try VirtualMachine(answer.virtualMachine), operation: try Operation(answer.operation))

@@ -25,8 +25,7 @@ package struct SnapshotClient: ServiceClient {
         message.machine = machine
         message.labels = labels
         if let snapshot { message.name = snapshot }
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.create(request, options: options)
             return (try mutation(answer), answer.left)
         }
@@ -34,34 +33,25 @@ package struct SnapshotClient: ServiceClient {
 
     /// A snapshot by name or id.
     package func get(_ name: String) async throws -> Snapshot {
-        var message = Covey_V1_GetSnapshotRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetSnapshotRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Snapshot(try await rpc.get(request, options: options)) }
     }
 
     /// All snapshots, by name.
     package func list() async throws -> [Snapshot] {
         try await client.pages { token in
-            var message = Covey_V1_ListSnapshotsRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListSnapshotsRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Snapshot(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Snapshot($0) }, answer.nextPageToken)
         }
     }
 
     /// Asks for a snapshot to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Snapshot>
     {
-        var message = Covey_V1_DeleteSnapshotRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeleteSnapshotRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
     }
 
@@ -79,8 +69,7 @@ package struct SnapshotClient: ServiceClient {
         message.name = name
         message.cold = cold
         if let newName { message.newName = newName }
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.restore(request, options: options)
             return Mutation(
                 subject: try VirtualMachine(answer.virtualMachine), operation: try Operation(answer.operation))
@@ -108,10 +97,7 @@ package struct SnapshotClient: ServiceClient {
     package func export(
         _ name: String, output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
-        var message = Covey_V1_ExportSnapshotRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_ExportSnapshotRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         try await client.once {
             try await rpc.export(request, options: streamOptions) { response in
                 for try await part in response.messages { try await output([UInt8](part.data)) }
@@ -149,17 +135,13 @@ package struct SnapshotClient: ServiceClient {
         header.tenant = tenant
         header.requestID = requestID
         if let name { header.name = name }
-        var message = Covey_V1_ImportSnapshotRequest()
-        message.header = header
-        let first = message
+        let first = Covey_V1_ImportSnapshotRequest.with { $0.header = header }
         // A stream cannot be sent twice, so this call is not repeated.
         return try await client.once {
             let answer = try await rpc.importSnapshot(options: streamOptions) { writer in
                 try await writer.write(first)
                 while let part = try await bytes() {
-                    var message = Covey_V1_ImportSnapshotRequest()
-                    message.data = Data(part)
-                    try await writer.write(message)
+                    try await writer.write(.with { $0.data = Data(part) })
                 }
             }
             return (try Snapshot(answer.snapshot), answer.hasObstacle ? try CoveyError(answer.obstacle) : nil)

@@ -2,6 +2,7 @@ internal import CoveyAPI
 package import CoveyModel
 internal import CoveySystem
 internal import GRPCCore
+internal import SwiftProtobuf
 internal import Synchronization
 
 extension CoveyClient { package var streams: StreamClient { StreamClient(client: self) } }
@@ -24,8 +25,7 @@ package struct StreamClient: ServiceClient {
         message.user = wish.user ?? ""
         message.followLink = wish.followsLink
         message.exact = wish.isExact
-        let request = message
-        try await client.once {
+        try await client.once { [request = message] in
             try await rpc.pack(request, options: streamOptions) { response in
                 for try await piece in response.messages {
                     switch piece.response {
@@ -59,9 +59,7 @@ package struct StreamClient: ServiceClient {
                     try await feed.run {
                         try await writer.write(first)
                         while let bytes = try await input() {
-                            var message = Covey_V1_UnpackRequest()
-                            message.data = .init(bytes)
-                            try await writer.write(message)
+                            try await writer.write(.with { $0.data = .init(bytes) })
                         }
                     }
                 } onResponse: { response in
@@ -93,9 +91,7 @@ package struct StreamClient: ServiceClient {
                     try await feed.run {
                         try await writer.write(first)
                         while let bytes = try await input() {
-                            var message = Covey_V1_DialRequest()
-                            message.data = .init(bytes)
-                            try await writer.write(message)
+                            try await writer.write(.with { $0.data = .init(bytes) })
                         }
                     }
                 } onResponse: { response in
@@ -130,9 +126,7 @@ package struct StreamClient: ServiceClient {
         start.take = take
         start.who = who
         if let recent { start.recent = recent }
-        var message = Covey_V1_ConsoleRequest()
-        message.start = start
-        let first = message
+        let first = Covey_V1_ConsoleRequest.with { $0.start = start }
         let (over, end) = AsyncStream<Void>.makeStream()
         try await client.once {
             try await consoles.open(options: streamOptions) { writer in
@@ -177,17 +171,13 @@ package struct StreamClient: ServiceClient {
         start.name = name
         start.user = access.user
         start.publicKeys = access.keys
-        var message = Covey_V1_OpenShellRequest()
-        message.start = start
-        let first = message
+        let first = Covey_V1_OpenShellRequest.with { $0.start = start }
         let relay = Relay(source: source, output: output)
         return try await client.once {
             try await shells.open(options: streamOptions) { writer in
                 try await writer.write(first)
                 try await relay.feed { input in
-                    var message = Covey_V1_OpenShellRequest()
-                    message.input = Covey_V1_ExecInput(input)
-                    try await writer.write(message)
+                    try await writer.write(.with { $0.input = Covey_V1_ExecInput(input) })
                 }
             } onResponse: { response in
                 try await relay.receive(response, endless: true)

@@ -38,10 +38,7 @@ package struct SystemClient: ServiceClient {
 
     /// Removes one thing from quarantine.
     package func purgeLeak(_ id: String, requestID: String = CoveyClient.requestID()) async throws {
-        var message = Covey_V1_PurgeLeakRequest()
-        message.requestID = requestID
-        message.id = id
-        let request = message
+        let request = Covey_V1_PurgeLeakRequest.with { ($0.requestID, $0.id) = (requestID, id) }
         _ = try await client.repeatable { try await monitoring.purgeLeak(request, options: options) }
     }
 
@@ -50,8 +47,7 @@ package struct SystemClient: ServiceClient {
         var message = Covey_V1_ShutdownRequest()
         if let limit { message.deadline = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds) }
         message.cancel = cancel
-        let request = message
-        return try await client.once {
+        return try await client.once { [request = message] in
             try await rpc.shutdown(request, options: streamOptions) { response in
                 var ends: [MachineShutdown] = []
                 for try await part in response.messages {
@@ -85,18 +81,13 @@ package struct SystemClient: ServiceClient {
     /// Has the daemon log from a severity on, until it ends or reads its configuration again; nil is what that says.
     package func setLogLevel(_ level: LogLevel?, requestID: String = CoveyClient.requestID()) async throws -> LogSetting
     {
-        var message = Covey_V1_SetLogLevelRequest()
-        message.requestID = requestID
-        message.level = level.wire
-        let request = message
+        let request = Covey_V1_SetLogLevelRequest.with { ($0.requestID, $0.level) = (requestID, level.wire) }
         return try await client.repeatable { try LogSetting(try await rpc.setLogLevel(request, options: options)) }
     }
 
     /// At most so many of the newest lines of the daemon's log, oldest first; 0 is all that it keeps.
     package func recentLog(_ lines: Int = 0) async throws -> [String] {
-        var message = Covey_V1_RecentLogRequest()
-        message.lines = Int32(clamping: lines)
-        let request = message
+        let request = Covey_V1_RecentLogRequest.with { $0.lines = Int32(clamping: lines) }
         return try await client.once { try await rpc.recentLog(request, options: options).lines }
     }
 

@@ -32,7 +32,7 @@ package struct TaskClient: ServiceClient {
             var request = Covey_V1_ListTasksRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             if let parent { request.parent = parent }
             let answer = try await rpc.list(request, options: options)
-            return (try answer.items.converted { item throws(CoveyError) in try BatchTask(item) }, answer.nextPageToken)
+            return (try answer.items.map { try BatchTask($0) }, answer.nextPageToken)
         }
     }
 

@@ -1,5 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import SwiftProtobuf
 
 extension CoveyClient { package var volumes: VolumeClient { VolumeClient(client: self) } }
 
@@ -27,33 +28,24 @@ package struct VolumeClient: ServiceClient {
 
     /// A volume by name or id.
     package func get(_ name: String) async throws -> Volume {
-        var message = Covey_V1_GetVolumeRequest()
-        message.tenant = tenant
-        message.name = name
-        let request = message
+        let request = Covey_V1_GetVolumeRequest.with { ($0.tenant, $0.name) = (tenant, name) }
         return try await client.repeatable { try Volume(try await rpc.get(request, options: options)) }
     }
 
     /// All volumes, by name.
     package func list() async throws -> [Volume] {
         try await client.pages { token in
-            var message = Covey_V1_ListVolumesRequest()
-            message.tenant = tenant
-            message.pageToken = token
+            let message = Covey_V1_ListVolumesRequest.with { ($0.tenant, $0.pageToken) = (tenant, token) }
             let answer = try await rpc.list(message, options: options)
-            return (
-                try answer.items.converted { item throws(CoveyError) in try Volume(item) }, answer.nextPageToken
-            )
+            return (try answer.items.map { try Volume($0) }, answer.nextPageToken)
         }
     }
 
     /// Asks for a volume to be deleted.
     package func delete(_ name: String, requestID: String = CoveyClient.requestID()) async throws -> Mutation<Volume> {
-        var message = Covey_V1_DeleteVolumeRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        let request = message
+        let request = Covey_V1_DeleteVolumeRequest.with {
+            ($0.tenant, $0.requestID, $0.name) = (tenant, requestID, name)
+        }
         return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
     }
 
@@ -61,12 +53,9 @@ package struct VolumeClient: ServiceClient {
     package func resize(
         _ name: String, to size: ByteCount, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<Volume> {
-        var message = Covey_V1_ResizeVolumeRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        message.sizeBytes = size.bytes
-        let request = message
+        let request = Covey_V1_ResizeVolumeRequest.with {
+            ($0.tenant, $0.requestID, $0.name, $0.sizeBytes) = (tenant, requestID, name, size.bytes)
+        }
         return try await client.repeatable { try mutation(try await rpc.resize(request, options: options)) }
     }
 
@@ -74,12 +63,9 @@ package struct VolumeClient: ServiceClient {
     package func snapshot(
         _ name: String, as snapshot: String, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<Volume> {
-        var message = Covey_V1_SnapshotVolumeRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        message.snapshot = snapshot
-        let request = message
+        let request = Covey_V1_SnapshotVolumeRequest.with {
+            ($0.tenant, $0.requestID, $0.name, $0.snapshot) = (tenant, requestID, name, snapshot)
+        }
         return try await client.repeatable { try mutation(try await rpc.snapshot(request, options: options)) }
     }
 
@@ -94,8 +80,7 @@ package struct VolumeClient: ServiceClient {
         message.machine = machine
         message.path = path
         message.readOnly = readOnly
-        let request = message
-        return try await client.repeatable {
+        return try await client.repeatable { [request = message] in
             let answer = try await rpc.attach(request, options: options)
             return (try Volume(answer.volume), try VirtualMachine(answer.virtualMachine))
         }
@@ -105,12 +90,9 @@ package struct VolumeClient: ServiceClient {
     package func detach(
         _ name: String, from machine: String, requestID: String = CoveyClient.requestID()
     ) async throws -> (volume: Volume, machine: VirtualMachine) {
-        var message = Covey_V1_DetachVolumeRequest()
-        message.tenant = tenant
-        message.requestID = requestID
-        message.name = name
-        message.machine = machine
-        let request = message
+        let request = Covey_V1_DetachVolumeRequest.with {
+            ($0.tenant, $0.requestID, $0.name, $0.machine) = (tenant, requestID, name, machine)
+        }
         return try await client.repeatable {
             let answer = try await rpc.detach(request, options: options)
             return (try Volume(answer.volume), try VirtualMachine(answer.virtualMachine))
