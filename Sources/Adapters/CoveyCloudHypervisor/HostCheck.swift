@@ -111,16 +111,11 @@ extension HostCheck {
     /// Looks at this host as the caller. `binary` nil searches `PATH`. Blocks for some tenths of a second.
     package static func read(binary: String? = nil) -> HostCheck {
         let isAMD = flags((try? readText("/proc/cpuinfo")) ?? "").contains("svm")
-        return HostCheck(machine: hardware, program: ask(find(binary)), kvm: probe(), isAMD: isAMD)
+        return HostCheck(machine: hostMachine, program: ask(find(binary)), kvm: probe(), isAMD: isAMD)
     }
 
     /// A path that can be run: the given one, or the first in `PATH`; nil where there is none.
-    static func find(_ given: String?) -> String? {
-        if let given { return access(given, X_OK) == 0 ? given : nil }
-        let search = getenv("PATH").map { String(cString: $0) } ?? "/usr/local/bin:/usr/bin:/bin"
-        return search.split(separator: ":").lazy.map { "\($0)/\(name)" }
-            .first { $0.hasPrefix("/") && access($0, X_OK) == 0 }
-    }
+    static func find(_ given: String?) -> String? { findProgram(name, given: given) }
 
     /// Asks a program for its version: `cloud-hypervisor v52.0`, with the commit behind it in builds of one's own.
     static func ask(_ path: String?) -> Program {
@@ -177,13 +172,5 @@ extension HostCheck {
     private static func flags(_ cpuinfo: String) -> [Substring] {
         guard let line = cpuinfo.split(separator: "\n").first(where: { $0.hasPrefix("flags") }) else { return [] }
         return line.split { $0 == " " || $0 == "\t" || $0 == ":" }
-    }
-
-    private static var hardware: String {
-        var names = utsname()
-        guard uname(&names) == 0 else { return "unknown" }
-        return withUnsafeBytes(of: &names.machine) { bytes in
-            String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-        }
     }
 }

@@ -16,14 +16,14 @@ struct LaunchFiles: Sendable {
     /// Errors: ``ErrorCode/notFound`` and ``ErrorCode/denied`` for kernel, initramfs and disks, ``ErrorCode/unsupported``
     /// for disks that this VMM cannot open, what `openTap` throws, ``ErrorCode/conflict`` where the run's files exist.
     init(_ plan: LaunchPlan, undo: UndoList, openTap: (String) throws -> FileDescriptor) throws {
-        pass(try Self.readable(plan.kernel, "kernel", by: plan.user), DescriptorNumbers.kernel)
-        pass(try Self.readable(plan.initramfs, "initramfs", by: plan.user), DescriptorNumbers.initramfs)
+        pass(try VMMFiles.readable(plan.kernel, "kernel", by: plan.user), DescriptorNumbers.kernel)
+        pass(try VMMFiles.readable(plan.initramfs, "initramfs", by: plan.user), DescriptorNumbers.initramfs)
         for (disk, number) in zip(plan.disks, DescriptorNumbers(plan).disks) {
             pass(try Self.openDisk(disk, by: plan.user), number)
         }
         taps = try plan.interfaces.map { SharedDescriptor(try openTap($0.tap)) }
         // The first thing that a run makes: one that was started before keeps the rest.
-        pass(try Self.listen(plan.controlSocket, undo), DescriptorNumbers.control)
+        pass(try VMMFiles.listen(plan.controlSocket, undo), DescriptorNumbers.control)
         undo.add { try removeTree(plan.ownFolder) }
         pass(try Self.makeFolder(plan), DescriptorNumbers.folder)
         for (index, share) in plan.shares.enumerated() {
@@ -36,27 +36,11 @@ struct LaunchFiles: Sendable {
         descriptors.append(PassedDescriptor(SharedDescriptor(descriptor), as: number))
     }
 
-    private static func open(_ path: String, _ what: String, _ flags: OpenFlags) throws -> FileDescriptor {
-        do throws(SystemError) { return try openFile(path, flags) } catch {
-            throw error.coveyError.with(context: "the \(what) cannot be opened")
-        }
-    }
-
-    private static func readable(_ path: String, _ what: String, by user: UInt32) throws -> FileDescriptor {
-        let file = try open(path, what, .readOnly)
-        guard Reach.mayOpen(try FileFacts(descriptor: file.raw), user, writing: false) else {
-            throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
-                remedy: "chmod 0644 \(path)")
-        }
-        return file
-    }
-
     /// A disk that is written to becomes the user's own, and one that is only read becomes readable: a VMM of this kind
     /// takes no open file. Who reaches it is still decided by the folder that it lies in.
     private static func openDisk(_ disk: DiskPlan, by user: UInt32) throws -> FileDescriptor {
         try Reach.checkBelow(disk, by: user)
-        let file = try open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite)
+        let file = try VMMFiles.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite)
         let facts = try FileFacts(descriptor: file.raw)
         guard !Reach.mayOpen(facts, user, writing: !disk.readOnly) else { return file }
         guard !disk.isDevice else {
@@ -86,25 +70,6 @@ struct LaunchFiles: Sendable {
             try check("lchown", path) { lchown(path, user, user) }
         } catch {
             throw error.coveyError.with(context: "shared directory \(share.folder.hostPath) has no virtiofsd")
-        }
-    }
-
-    private static func listen(_ path: String, _ undo: UndoList) throws -> FileDescriptor {
-        do throws(SystemError) {
-            let socket = try listenUnix(path, backlog: 8)
-            undo.add { try removeFile(path) }
-            return socket
-        } catch {
-            if error.isErrno(EADDRINUSE) {
-                throw CoveyError(
-                    .conflict, "\(path) exists: this run was already started", remedy: "destroy that run first")
-            }
-            if error.isErrno(ENAMETOOLONG) {
-                throw CoveyError(
-                    .invalid, "the socket path \(path) is longer than \(longestSocketPath) bytes",
-                    remedy: "give the daemon a shorter --root")
-            }
-            throw error.coveyError.with(context: "cannot create a socket for the VM")
         }
     }
 }

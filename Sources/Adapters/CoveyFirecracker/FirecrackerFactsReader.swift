@@ -55,17 +55,13 @@ package struct FirecrackerFactsReader: Sendable {
     }
 
     private static func host() -> FirecrackerFacts {
-        var names = utsname()
-        let machine =
-            uname(&names) == 0
-            ? withUnsafeBytes(of: &names.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) } : "unknown"
         let flags: Substring
         do {
             let lines = try readText("/proc/cpuinfo").split(separator: "\n")
             flags = lines.first { $0.hasPrefix("flags") } ?? ""
         } catch { flags = "" }
         return FirecrackerFacts(
-            machine: machine,
+            machine: hostMachine,
             hasVirtualisationFlag: flags.split(whereSeparator: \.isWhitespace).contains { $0 == "vmx" || $0 == "svm" },
             kvm: device("/dev/kvm"), program: .missing)
     }
@@ -147,10 +143,5 @@ enum FirecrackerBinary {
     static let name = "firecracker"
 
     /// A path that can be run: the given one, or the first in `PATH`; nil where there is none.
-    static func find(_ given: String?) -> String? {
-        if let given { return access(given, X_OK) == 0 ? given : nil }
-        let search = getenv("PATH").map { String(cString: $0) } ?? "/usr/local/bin:/usr/bin:/bin"
-        return search.split(separator: ":").lazy.map { "\($0)/\(name)" }
-            .first { $0.hasPrefix("/") && access($0, X_OK) == 0 }
-    }
+    static func find(_ given: String?) -> String? { findProgram(name, given: given) }
 }

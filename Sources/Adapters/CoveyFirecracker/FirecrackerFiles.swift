@@ -43,18 +43,18 @@ struct FirecrackerFiles: Sendable {
         pass(try openFile(plan.consoleInput, [.readOnly, .nonBlocking, .noFollow]), 0)
         pass(try openFile(plan.consoleInput, [.writeOnly, .nonBlocking, .noFollow]), places.consoleKeeper)
         for (index, disk) in plan.disks.enumerated() {
-            let file = SharedDescriptor(try Self.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite))
+            let file = SharedDescriptor(try VMMFiles.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite))
             try Self.allow(plan.user, file, disk, undo)
             descriptors.append(PassedDescriptor(file, as: places.disk(index)))
         }
         if let state = plan.state {
-            let saved = SharedDescriptor(try Self.open(state.path, "saved memory of the VM", .readOnly))
+            let saved = SharedDescriptor(try VMMFiles.open(state.path, "saved memory of the VM", .readOnly))
             try Self.allowReading(plan.user, saved, state.path, undo)
             try SavedRun(reading: saved, state.path).writeState(
                 of: saved, to: "\(folder)/\(FirecrackerPlaces.stateFile)", for: plan.user)
             descriptors.append(PassedDescriptor(saved, as: places.saved))
         } else {
-            let kernel = try Self.readable(plan.kernel, "kernel", by: plan.user)
+            let kernel = try VMMFiles.readable(plan.kernel, "kernel", by: plan.user)
             let head = try readSome(kernel.raw, limit: 64) ?? []
             guard head.starts(with: [0x7F, 0x45, 0x4C, 0x46]) else {
                 throw CoveyError(
@@ -62,28 +62,12 @@ struct FirecrackerFiles: Sendable {
                     remedy: "import the kernel again")
             }
             pass(kernel, places.kernel)
-            pass(try Self.readable(plan.initramfs, "initramfs", by: plan.user), places.initramfs)
+            pass(try VMMFiles.readable(plan.initramfs, "initramfs", by: plan.user), places.initramfs)
         }
     }
 
     private mutating func pass(_ descriptor: consuming FileDescriptor, _ number: Int32) {
         descriptors.append(PassedDescriptor(SharedDescriptor(descriptor), as: number))
-    }
-
-    private static func open(_ path: String, _ what: String, _ flags: OpenFlags) throws -> FileDescriptor {
-        do throws(SystemError) { return try openFile(path, flags) } catch {
-            throw error.coveyError.with(context: "the \(what) cannot be opened")
-        }
-    }
-
-    private static func readable(_ path: String, _ what: String, by user: UInt32) throws -> FileDescriptor {
-        let file = try open(path, what, .readOnly)
-        guard isReadable(try status(file.raw, path), by: user) else {
-            throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
-                remedy: "chmod 0644 \(path)")
-        }
-        return file
     }
 
     private static func isReadable(_ information: stat, by user: UInt32) -> Bool {

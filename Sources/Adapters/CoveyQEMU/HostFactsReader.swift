@@ -29,7 +29,7 @@ package struct HostFactsReader: Sendable {
         let device = await blocking(.failing("cannot start a thread")) { KVMDevice.probe() }
         let flag = await blocking(false) { Self.hasVirtualisationFlag(try readText("/proc/cpuinfo")) }
         return HostFacts(
-            machine: Self.machine, hasVirtualisationFlag: flag, kvm: device, override: override, qemu: await askQEMU())
+            machine: hostMachine, hasVirtualisationFlag: flag, kvm: device, override: override, qemu: await askQEMU())
     }
 
     /// Reads everything in the caller's own process, from what QEMU prints of itself: for where no supervisor runs.
@@ -37,7 +37,7 @@ package struct HostFactsReader: Sendable {
     package static func readAlone(binary: String? = nil, override: Accelerator = .auto) -> HostFacts {
         let flag = (try? readText("/proc/cpuinfo")).map { hasVirtualisationFlag($0) } ?? false
         return HostFacts(
-            machine: machine, hasVirtualisationFlag: flag, kvm: KVMDevice.probe(), override: override,
+            machine: hostMachine, hasVirtualisationFlag: flag, kvm: KVMDevice.probe(), override: override,
             qemu: askAlone(QEMUBinary.find(binary)))
     }
 
@@ -64,14 +64,6 @@ package struct HostFactsReader: Sendable {
     static func hasVirtualisationFlag(_ cpuinfo: String) -> Bool {
         guard let line = cpuinfo.split(separator: "\n").first(where: { $0.hasPrefix("flags") }) else { return false }
         return line.split { $0 == " " || $0 == "\t" || $0 == ":" }.contains { $0 == "vmx" || $0 == "svm" }
-    }
-
-    private static var machine: String {
-        var names = utsname()
-        guard uname(&names) == 0 else { return "unknown" }
-        return withUnsafeBytes(of: &names.machine) { bytes in
-            String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-        }
     }
 
     private func blocking<T: Sendable>(_ otherwise: T, _ body: @escaping @Sendable () throws -> T) async -> T {

@@ -18,18 +18,18 @@ struct LaunchFiles: Sendable {
         _ plan: LaunchPlan, _ numbers: DescriptorNumbers, undo: UndoList,
         openTap: (String) throws -> FileDescriptor
     ) throws {
-        let kernel = try Self.readable(plan.kernel, "kernel", by: plan.user)
+        let kernel = try VMMFiles.readable(plan.kernel, "kernel", by: plan.user)
         try Self.checkKernel(kernel.raw, plan.kernel)
         pass(kernel, numbers.kernel)
-        pass(try Self.readable(plan.initramfs, "initramfs", by: plan.user), numbers.initramfs)
+        pass(try VMMFiles.readable(plan.initramfs, "initramfs", by: plan.user), numbers.initramfs)
         for (disk, number) in zip(plan.disks, numbers.disks) {
             if let backing = disk.backing, let below = number.backing {
-                pass(try Self.open(backing, "disk", .readOnly), below)
+                pass(try VMMFiles.open(backing, "disk", .readOnly), below)
             }
             for (layer, below) in zip(disk.between, number.between) {
-                pass(try Self.open(layer, "disk", .readOnly), below)
+                pass(try VMMFiles.open(layer, "disk", .readOnly), below)
             }
-            let file = try Self.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite)
+            let file = try VMMFiles.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite)
             try Self.checkFormat(file.raw, disk)
             pass(file, number.file)
         }
@@ -44,15 +44,15 @@ struct LaunchFiles: Sendable {
             }
         }
         if let path = plan.state?.path {
-            state = SharedDescriptor(try Self.open(path, "saved memory of the VM", .readOnly))
+            state = SharedDescriptor(try VMMFiles.open(path, "saved memory of the VM", .readOnly))
         }
         if let memory = plan.state?.memory {
             descriptors.append(PassedDescriptor(memory, as: numbers.memory))
         } else {
             pass(try Self.makeMemory(plan), numbers.memory)
         }
-        pass(try Self.listen(plan.controlSocket, undo), numbers.control)
-        pass(try Self.listen(plan.guestSocket, undo), numbers.guest)
+        pass(try VMMFiles.listen(plan.controlSocket, undo), numbers.control)
+        pass(try VMMFiles.listen(plan.guestSocket, undo), numbers.guest)
         undo.add { try removeFile(plan.errorLog) }
         try check("mkfifo", plan.consoleInput) { mkfifo(plan.consoleInput, 0o600) }
         undo.add { try removeFile(plan.consoleInput) }
@@ -64,29 +64,8 @@ struct LaunchFiles: Sendable {
         descriptors.append(PassedDescriptor(SharedDescriptor(descriptor), as: number))
     }
 
-    private static func open(_ path: String, _ what: String, _ flags: OpenFlags) throws -> FileDescriptor {
-        do throws(SystemError) {
-            return try openFile(path, flags)
-        } catch {
-            throw error.coveyError.with(context: "the \(what) cannot be opened")
-        }
-    }
-
-    /// QEMU opens these two once more, through the descriptor, as its own user.
-    private static func readable(_ path: String, _ what: String, by user: UInt32) throws -> FileDescriptor {
-        let file = try open(path, what, .readOnly)
-        let information = try status(file.raw, path)
-        let may = information.st_uid == user ? S_IRUSR : information.st_gid == user ? S_IRGRP : S_IROTH
-        guard information.st_mode & may != 0 else {
-            throw CoveyError(
-                .denied, "the \(what) \(path) cannot be read by the VM's user \(user)",
-                remedy: "chmod 0644 \(path)")
-        }
-        return file
-    }
-
     private static func checkKernel(_ descriptor: Int32, _ path: String) throws {
-        let size = Int64(try status(descriptor, path).st_size)
+        let size = try FileFacts(descriptor: descriptor).size
         let head = try readSome(descriptor, limit: KernelCheck.headBytes) ?? []
         guard let problem = KernelCheck.problem(head, size: size) else { return }
         throw CoveyError(.corrupt, "the kernel \(path) cannot be booted: \(problem)", remedy: "import the kernel again")
@@ -113,35 +92,5 @@ struct LaunchFiles: Sendable {
         try check("fchown", name) { fchown(file.raw, plan.user, plan.user) }
         try check("fchmod", name) { fchmod(file.raw, 0o600) }
         return file
-    }
-
-    private static func bound(_ path: String) throws -> FileDescriptor {
-        do throws(SystemError) {
-            return try listenUnix(path, backlog: 8)
-        } catch {
-            if error.isErrno(EADDRINUSE) { throw exists(path) }
-            if error.isErrno(ENAMETOOLONG) {
-                throw CoveyError(
-                    .invalid, "the socket path \(path) is longer than \(longestSocketPath) bytes",
-                    remedy: "give the daemon a shorter --root")
-            }
-            throw error.coveyError.with(context: "cannot create a socket for the VM")
-        }
-    }
-
-    private static func listen(_ path: String, _ undo: UndoList) throws -> FileDescriptor {
-        let socket = try bound(path)
-        undo.add { try removeFile(path) }
-        return socket
-    }
-
-    private static func exists(_ path: String) -> CoveyError {
-        CoveyError(.conflict, "\(path) exists: this run was already started", remedy: "destroy that run first")
-    }
-
-    private static func status(_ descriptor: Int32, _ path: String) throws(SystemError) -> stat {
-        var information = stat()
-        try check("fstat", path) { fstat(descriptor, &information) }
-        return information
     }
 }

@@ -1,4 +1,4 @@
-internal import Glibc
+internal import CoveySystem
 
 /// Where QEMU's program is.
 enum QEMUBinary {
@@ -6,10 +6,5 @@ enum QEMUBinary {
     static let name = "qemu-system-x86_64"
 
     /// A path that can be run: the given one, or the first in `PATH`; nil where there is none.
-    static func find(_ given: String?) -> String? {
-        if let given { return access(given, X_OK) == 0 ? given : nil }
-        let search = getenv("PATH").map { String(cString: $0) } ?? "/usr/local/bin:/usr/bin:/bin"
-        return search.split(separator: ":").lazy.map { "\($0)/\(name)" }
-            .first { $0.hasPrefix("/") && access($0, X_OK) == 0 }
-    }
+    static func find(_ given: String?) -> String? { findProgram(name, given: given) }
 }
