@@ -14,7 +14,7 @@ struct Loaded<Resource: StoredResource>: Sendable {
 }
 
 /// Reads the resources of one kind.
-struct ResourceTable<Resource: StoredResource>: Sendable {
+package struct ResourceTable<Resource: StoredResource>: Sendable {
     let core: RepositoryCore
 
     var noun: String { Resource.kind.rawValue }

@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Images. As ``Machines``, without nodes.
-package struct Images: Sendable {
+package struct Images: ResourceRepository {
     let core: RepositoryCore
-    var table: ResourceTable<Image> { ResourceTable(core: core) }
+    package var table: ResourceTable<Image> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -58,21 +58,6 @@ package struct Images: Sendable {
         }
     }
 
-    /// An image by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: ImageID) async throws -> Image {
-        try await table.load(id).resource
-    }
-
-    /// An image by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Image {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The images of a tenant, or of all (nil), that have all the labels.
-    package func list(_ tenant: Tenant? = nil, labels: [String: String] = [:]) async throws -> Listing<Image> {
-        try await table.list(tenant, labels: labels)
-    }
-
     /// Changes what was seen. `change` has to be idempotent and may be called several times.
     @discardableResult
     package func updateStatus(
@@ -105,9 +90,6 @@ package struct Images: Sendable {
     package func remove(_ id: ImageID) async throws {
         try await table.remove(id)
     }
-
-    /// The images of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Image> { table.watch(tenant) }
 }
 
 extension Repositories { package var images: Images { Images(core) } }

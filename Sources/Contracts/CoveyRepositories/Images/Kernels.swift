@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Kernels. As ``Images``, with one default a tenant.
-package struct Kernels: Sendable {
+package struct Kernels: ResourceRepository {
     private let core: RepositoryCore
-    var table: ResourceTable<Kernel> { ResourceTable(core: core) }
+    package var table: ResourceTable<Kernel> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -25,16 +25,6 @@ package struct Kernels: Sendable {
             return nil
         }
         return (made.resource, made.operation)
-    }
-
-    /// A kernel by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: KernelID) async throws -> Kernel {
-        try await table.load(id).resource
-    }
-
-    /// A kernel by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Kernel {
-        try await table.resolve(tenant, reference).resource
     }
 
     /// The kernel of machines that name none; nil where there is none.
@@ -60,11 +50,6 @@ package struct Kernels: Sendable {
             let result = try await core.store.transact(draft.transaction)
             return result.succeeded ? loaded.resource.at(result.revision) : nil
         }
-    }
-
-    /// The kernels of a tenant, or of all (nil), that have all the labels.
-    package func list(_ tenant: Tenant? = nil, labels: [String: String] = [:]) async throws -> Listing<Kernel> {
-        try await table.list(tenant, labels: labels)
     }
 
     /// Changes what was seen. `change` has to be idempotent and may be called several times.
@@ -125,9 +110,6 @@ package struct Kernels: Sendable {
             draft.delete(key)
         }
     }
-
-    /// The kernels of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Kernel> { table.watch(tenant) }
 
     /// Points the default at a kernel, and takes the mark from the one that had it.
     private func takeDefault(_ tenant: String, for id: KernelID, in draft: inout Draft) async throws {

@@ -4,12 +4,12 @@ package import CoveyModel
 ///
 /// A mutating call with a request id can be repeated: the repeat returns the first result, with the resource as it
 /// stands now. ``ErrorCode/outcomeUnknown`` is resolved in here by reading back, and thrown only where that fails too.
-package struct Machines: Sendable {
+package struct Machines: ResourceRepository {
     /// So many machines fit on a node: each has a uid slot of its own.
     package static let slotsPerNode = Node.machineLimit
 
     let core: RepositoryCore
-    var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
+    package var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -139,25 +139,6 @@ package struct Machines: Sendable {
     /// A change as it is carried out now.
     package func resolved(_ change: MachineLifeChange) -> MachineLifeChange { change.resolved(at: core.now()) }
 
-    /// A machine by id. Errors: ``ErrorCode/notFound``; ``ErrorCode/corrupt`` for a record that cannot be read.
-    package func get(_ id: MachineID) async throws -> VirtualMachine {
-        try await table.load(id).resource
-    }
-
-    /// A machine by name, id, or an unambiguous beginning (8 digits or more) or end of an id.
-    ///
-    /// Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict`` for an ambiguous one, ``ErrorCode/corrupt``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> VirtualMachine {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The machines of a tenant, or of all (nil), that have all the labels.
-    package func list(
-        _ tenant: Tenant? = nil, labels: [String: String] = [:]
-    ) async throws -> Listing<VirtualMachine> {
-        try await table.list(tenant, labels: labels)
-    }
-
     /// Up to `limit` VMs that have all the labels, in the order of their names. `next` is empty on the last page.
     package func page(_ tenant: Tenant, labels: [String: String], after name: String, limit: Int) async throws
         -> (items: [VirtualMachine], next: String)
@@ -276,9 +257,6 @@ package struct Machines: Sendable {
             Metadata(id: id, name: "", tenant: try await table.owner(id) ?? "\(Tenant.standard)", createdAt: core.now())
         )
     }
-
-    /// The machines of a tenant, or of all (nil): changes of what is wanted and of what was seen.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<VirtualMachine> { table.watch(tenant) }
 
     /// Reserves the lowest free uid slot of a node.
     private func reserveSlot(_ node: NodeID) async throws -> Int {

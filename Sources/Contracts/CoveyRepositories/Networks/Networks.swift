@@ -3,7 +3,7 @@ package import CoveyModel
 /// Networks, whose blocks never overlap, and who has which address of them.
 ///
 /// A mutating call with a request id can be repeated: the repeat returns the first result.
-package struct Networks: Sendable {
+package struct Networks: ResourceRepository {
     /// So long an address rests after its machine was removed before another may have it: until caches that know the
     /// old one (ARP, DNS, connections) have forgotten it.
     package static let rest = Duration.seconds(60)
@@ -17,7 +17,7 @@ package struct Networks: Sendable {
     package static let limit = 2048
 
     let core: RepositoryCore
-    var table: ResourceTable<Network> { ResourceTable(core: core) }
+    package var table: ResourceTable<Network> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -101,19 +101,6 @@ package struct Networks: Sendable {
         }
     }
 
-    /// A network by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: NetworkID) async throws -> Network { try await table.load(id).resource }
-
-    /// A network by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Network {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The networks of a tenant, or of all (nil), that have all the labels.
-    package func list(_ tenant: Tenant? = nil, labels: [String: String] = [:]) async throws -> Listing<Network> {
-        try await table.list(tenant, labels: labels)
-    }
-
     /// Changes what is wanted; its blocks cannot be changed.
     ///
     /// - Parameters:
@@ -154,9 +141,6 @@ package struct Networks: Sendable {
     ) async throws -> Network {
         try await table.updateStatus(id, change: change)
     }
-
-    /// The networks of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Network> { table.watch(tenant) }
 }
 
 extension Repositories { package var networks: Networks { Networks(core) } }

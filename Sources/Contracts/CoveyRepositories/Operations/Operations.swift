@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Operations. They are made by the calls that change what is wanted.
-package struct Operations: Sendable {
+package struct Operations: ResourceRepository {
     private let core: RepositoryCore
-    private var table: ResourceTable<Operation> { ResourceTable(core: core) }
+    package var table: ResourceTable<Operation> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -11,21 +11,6 @@ package struct Operations: Sendable {
     package static let retention = Duration.seconds(24 * 3600)
     /// and at most so many of them.
     package static let bound = 1000
-
-    /// An operation by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: OperationID) async throws -> Operation {
-        try await table.load(id).resource
-    }
-
-    /// An operation by id or unambiguous part of it. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Operation {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The operations of a tenant, or of all (nil), oldest first in each tenant.
-    package func list(_ tenant: Tenant? = nil) async throws -> Listing<Operation> {
-        try await table.list(tenant)
-    }
 
     /// The operations of a node on a thing, by its id, that are not final.
     package func listUnfinished(node: NodeID, target: String) async throws -> Listing<Operation> {
@@ -100,9 +85,6 @@ package struct Operations: Sendable {
         try await pruneRequests(before: oldest)
         return gone.count
     }
-
-    /// The operations of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Operation> { table.watch(tenant) }
 
     /// All operations, when they are created, moved or cancelled.
     package func watchRequests() -> ChangeStream<Operation> { table.watch(nil, statuses: false) }

@@ -1,7 +1,7 @@
 internal import CoveyModel
 
 /// The kinds whose resources have a spec and a status.
-enum ResourceKind: String, Sendable, CaseIterable {
+package enum ResourceKind: String, Sendable, CaseIterable {
     case machine = "vm"
     case image
     case kernel

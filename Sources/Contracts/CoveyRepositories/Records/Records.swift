@@ -1,7 +1,7 @@
-internal import CoveyModel
+package import CoveyModel
 
 /// What stands under a resource's `spec` key.
-struct SpecRecord<Subject: StoredResource>: Codable, Sendable {
+package struct SpecRecord<Subject: StoredResource>: Codable, Sendable {
     var id: Identifier<Subject>
     var name: String
     var tenant: String
@@ -23,7 +23,7 @@ struct SpecRecord<Subject: StoredResource>: Codable, Sendable {
 }
 
 /// A resource with a spec and a status under keys of their own.
-protocol StoredResource: Sendable {
+package protocol StoredResource: Sendable {
     associatedtype Spec: Codable & Hashable & Sendable
     associatedtype Status: Codable & Hashable & Sendable
 
@@ -44,9 +44,9 @@ protocol StoredResource: Sendable {
 }
 
 extension StoredResource {
-    static func happenings(_ spec: Spec, from old: Status, to new: Status) -> [Happening] { [] }
-    static func obsoleteKeys(_ record: SpecRecord<Self>, _ status: Status) -> [StoreKey] { [] }
-    static func eventTarget(_ record: SpecRecord<Self>) -> (reference: ResourceReference, id: String) {
+    package static func happenings(_ spec: Spec, from old: Status, to new: Status) -> [Happening] { [] }
+    package static func obsoleteKeys(_ record: SpecRecord<Self>, _ status: Status) -> [StoreKey] { [] }
+    package static func eventTarget(_ record: SpecRecord<Self>) -> (reference: ResourceReference, id: String) {
         (ResourceReference(kind.rawValue, record.name), record.id.description)
     }
 
@@ -55,56 +55,58 @@ extension StoredResource {
 }
 
 extension VirtualMachine: StoredResource {
-    static var kind: ResourceKind { .machine }
-    static func happenings(_ spec: MachineSpec, from old: MachineStatus, to new: MachineStatus) -> [Happening] {
+    package static var kind: ResourceKind { .machine }
+    package static func happenings(_ spec: MachineSpec, from old: MachineStatus, to new: MachineStatus) -> [Happening] {
         new.happenings(since: old)
     }
 }
 
 extension Image: StoredResource {
-    static var kind: ResourceKind { .image }
-    static func happenings(_ spec: ImageSpec, from old: ImageStatus, to new: ImageStatus) -> [Happening] {
+    package static var kind: ResourceKind { .image }
+    package static func happenings(_ spec: ImageSpec, from old: ImageStatus, to new: ImageStatus) -> [Happening] {
         new.happenings(since: old)
     }
 }
 
 extension Kernel: StoredResource {
-    static var kind: ResourceKind { .kernel }
+    package static var kind: ResourceKind { .kernel }
 }
 
 extension Volume: StoredResource {
-    static var kind: ResourceKind { .volume }
+    package static var kind: ResourceKind { .volume }
 }
 
 extension Network: StoredResource {
-    static var kind: ResourceKind { .network }
+    package static var kind: ResourceKind { .network }
 }
 
 extension Snapshot: StoredResource {
-    static var kind: ResourceKind { .snapshot }
+    package static var kind: ResourceKind { .snapshot }
 }
 
 extension Pool: StoredResource {
-    static var kind: ResourceKind { .pool }
+    package static var kind: ResourceKind { .pool }
 }
 
 extension BatchTask: StoredResource {
-    static var kind: ResourceKind { .task }
-    static func happenings(_ spec: TaskSpec, from old: TaskStatus, to new: TaskStatus) -> [Happening] {
+    package static var kind: ResourceKind { .task }
+    package static func happenings(_ spec: TaskSpec, from old: TaskStatus, to new: TaskStatus) -> [Happening] {
         guard new.phase == .failed, old.phase != .failed, spec.index == nil else { return [] }
         return [Happening(.taskFailed, new.message ?? "it has failed")]
     }
 }
 
 extension Operation: StoredResource {
-    static var kind: ResourceKind { .operation }
-    static func happenings(_ spec: OperationSpec, from old: OperationStatus, to new: OperationStatus) -> [Happening] {
+    package static var kind: ResourceKind { .operation }
+    package static func happenings(_ spec: OperationSpec, from old: OperationStatus, to new: OperationStatus)
+        -> [Happening]
+    {
         new.happenings(since: old, spec.kind)
     }
-    static func eventTarget(_ record: SpecRecord<Operation>) -> (reference: ResourceReference, id: String) {
+    package static func eventTarget(_ record: SpecRecord<Operation>) -> (reference: ResourceReference, id: String) {
         (record.spec.target, record.spec.targetID)
     }
-    static func obsoleteKeys(_ record: SpecRecord<Operation>, _ status: OperationStatus) -> [StoreKey] {
+    package static func obsoleteKeys(_ record: SpecRecord<Operation>, _ status: OperationStatus) -> [StoreKey] {
         status.state.isFinal ? [KeySpace.operation(record.spec, record.id)] : []
     }
 }

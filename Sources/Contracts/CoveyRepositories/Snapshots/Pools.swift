@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Pools, and who gets which of their machines.
-package struct Pools: Sendable {
+package struct Pools: ResourceRepository {
     let core: RepositoryCore
-    private var table: ResourceTable<Pool> { ResourceTable(core: core) }
+    package var table: ResourceTable<Pool> { ResourceTable(core: core) }
     private var machines: Machines { Machines(core) }
 
     init(_ core: RepositoryCore) { self.core = core }
@@ -40,17 +40,6 @@ package struct Pools: Sendable {
             return result.succeeded ? pool.at(result.revision) : nil
         }
     }
-
-    /// A pool by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: PoolID) async throws -> Pool { try await table.load(id).resource }
-
-    /// A pool by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Pool {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The pools of a tenant, or of all (nil).
-    package func list(_ tenant: Tenant? = nil) async throws -> Listing<Pool> { try await table.list(tenant) }
 
     /// Wants another number of machines to wait.
     package func resize(_ id: PoolID, to size: Int, requestID: String) async throws -> Pool {

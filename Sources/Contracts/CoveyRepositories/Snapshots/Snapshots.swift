@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Machines as they were at one moment.
-package struct Snapshots: Sendable {
+package struct Snapshots: ResourceRepository {
     let core: RepositoryCore
-    private var table: ResourceTable<Snapshot> { ResourceTable(core: core) }
+    package var table: ResourceTable<Snapshot> { ResourceTable(core: core) }
     private var machines: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
@@ -147,19 +147,6 @@ package struct Snapshots: Sendable {
         }
     }
 
-    /// A snapshot by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: SnapshotID) async throws -> Snapshot { try await table.load(id).resource }
-
-    /// A snapshot by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Snapshot {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The snapshots of a tenant, or of all (nil), that have all the labels.
-    package func list(_ tenant: Tenant? = nil, labels: [String: String] = [:]) async throws -> Listing<Snapshot> {
-        try await table.list(tenant, labels: labels)
-    }
-
     /// Changes what was seen. `change` has to be idempotent and may be called several times.
     @discardableResult
     package func updateStatus(
@@ -204,9 +191,6 @@ package struct Snapshots: Sendable {
 
     /// Removes all keys of a snapshot in one transaction; idempotent.
     package func remove(_ id: SnapshotID) async throws { try await table.remove(id) }
-
-    /// The snapshots of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Snapshot> { table.watch(tenant) }
 
     /// The name that was asked for, or the machine's with a number. Errors: ``ErrorCode/conflict`` for one that is taken.
     private func freeName(_ wished: String?, of machine: String, _ tenant: String) async throws -> String {

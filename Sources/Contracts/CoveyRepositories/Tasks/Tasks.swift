@@ -1,12 +1,12 @@
 package import CoveyModel
 
 /// Tasks, as users submit, read and change them.
-package struct Tasks: Sendable {
+package struct Tasks: ResourceRepository {
     /// The largest spec without its files. One transaction writes several children, each with a copy.
     private static let specLimit = ByteCount.kibibytes(64)
 
     let core: RepositoryCore
-    private var table: ResourceTable<BatchTask> { ResourceTable(core: core) }
+    package var table: ResourceTable<BatchTask> { ResourceTable(core: core) }
 
     /// Stores a task. A repeat with the same request id and name returns the first result.
     ///
@@ -66,17 +66,6 @@ package struct Tasks: Sendable {
         }
         return awaited
     }
-
-    /// A task by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: TaskID) async throws -> BatchTask { try await table.load(id).resource }
-
-    /// A task by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> BatchTask {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The tasks of a tenant, or of all (nil). It reads every record.
-    package func list(_ tenant: Tenant? = nil) async throws -> Listing<BatchTask> { try await table.list(tenant) }
 
     /// Errors: ``ErrorCode/conflict`` if an unfinished task or a schedule needs a volume, a network or a snapshot.
     package func checkUnused<Kind>(_ resource: Metadata<Kind>, kind: String) async throws {

@@ -1,9 +1,9 @@
 package import CoveyModel
 
 /// Volumes, and which machine has which.
-package struct Volumes: Sendable {
+package struct Volumes: ResourceRepository {
     let core: RepositoryCore
-    private var table: ResourceTable<Volume> { ResourceTable(core: core) }
+    package var table: ResourceTable<Volume> { ResourceTable(core: core) }
 
     init(_ core: RepositoryCore) { self.core = core }
 
@@ -22,19 +22,6 @@ package struct Volumes: Sendable {
             requestID: requestID, kind: .createVolume, digest: try core.digest(.createVolume, name, labels, spec)
         ) { _, _ in nil }
         return (made.resource, made.operation)
-    }
-
-    /// A volume by id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
-    package func get(_ id: VolumeID) async throws -> Volume { try await table.load(id).resource }
-
-    /// A volume by name, id or unambiguous part of an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
-    package func get(_ tenant: Tenant, _ reference: String) async throws -> Volume {
-        try await table.resolve(tenant, reference).resource
-    }
-
-    /// The volumes of a tenant, or of all (nil), that have all the labels.
-    package func list(_ tenant: Tenant? = nil, labels: [String: String] = [:]) async throws -> Listing<Volume> {
-        try await table.list(tenant, labels: labels)
     }
 
     /// Changes what was seen. `change` has to be idempotent and may be called several times.
@@ -95,9 +82,6 @@ package struct Volumes: Sendable {
 
     /// Removes all keys of a volume in one transaction; idempotent.
     package func remove(_ id: VolumeID) async throws { try await table.remove(id) }
-
-    /// The volumes of a tenant, or of all (nil), and their changes.
-    package func watch(_ tenant: Tenant? = nil) -> ChangeStream<Volume> { table.watch(tenant) }
 
     static func refuseDeleting(_ name: String, _ spec: VolumeSpec) throws(CoveyError) {
         guard spec.deleting else { return }

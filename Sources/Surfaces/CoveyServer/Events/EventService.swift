@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Events`: what happened.
 package struct EventService: Covey_V1_Events.SimpleServiceProtocol, APIService {
@@ -24,10 +25,7 @@ package struct EventService: Covey_V1_Events.SimpleServiceProtocol, APIService {
         let page = try Page(wanted, size: request.pageSize, token: request.pageToken) {
             "\($0.lastSeen) \($0.metadata.id)"
         }
-        var response = Covey_V1_ListEventsResponse()
-        response.items = page.items.map { Covey_V1_Event($0) }
-        response.nextPageToken = page.next
-        return response
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func watch(

@@ -31,10 +31,7 @@ package struct OperationService: Covey_V1_Operations.SimpleServiceProtocol, APIS
         let page = try Page(listing.items, size: request.pageSize, token: request.pageToken) {
             $0.metadata.id.description
         }
-        var response = Covey_V1_ListOperationsResponse()
-        response.items = page.items.map { Covey_V1_Operation($0) }
-        response.nextPageToken = page.next
-        return response
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func watch(

@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Images`.
 package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
@@ -73,10 +74,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
         let images = try await context.repositories.images.visible(to: try Tenant(named: request.tenant))
         let found = images.filter { $0.metadata.has(request.labels) }
         let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListImagesResponse()
-        response.items = page.items.map { Covey_V1_Image($0) }
-        response.nextPageToken = page.next
-        return response
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func delete(

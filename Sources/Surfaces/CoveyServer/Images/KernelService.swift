@@ -4,6 +4,7 @@ internal import CoveyRepositories
 internal import CoveySystem
 internal import FoundationEssentials
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Kernels`.
 package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService {
@@ -60,10 +61,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
     ) async throws -> Covey_V1_ListKernelsResponse {
         let kernels = try await context.repositories.kernels.visible(to: try Tenant(named: request.tenant))
         let page = try Page(kernels, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListKernelsResponse()
-        response.items = page.items.map { Covey_V1_Kernel($0) }
-        response.nextPageToken = page.next
-        return response
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func delete(
@@ -188,9 +186,6 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
     }
 
     private func mutation(_ kernel: Kernel, _ operation: Operation) -> Covey_V1_KernelMutation {
-        var answer = Covey_V1_KernelMutation()
-        answer.kernel = Covey_V1_Kernel(kernel)
-        answer.operation = Covey_V1_Operation(operation)
-        return answer
+        .with { ($0.kernel, $0.operation) = (.init(kernel), .init(operation)) }
     }
 }

@@ -17,9 +17,7 @@ extension VirtualMachineService {
             try Tenant(named: request.tenant), request.name, to: request.newName,
             requestID: context.requestID(request.requestID))
         try await context.waitForNetworking(machine.metadata)
-        var answer = Covey_V1_VirtualMachineMutation()
-        answer.virtualMachine = Covey_V1_VirtualMachine(machine)
-        return answer
+        return .with { $0.virtualMachine = .init(machine) }
     }
 
     package func listPorts(

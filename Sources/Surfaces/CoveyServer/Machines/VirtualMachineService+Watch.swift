@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 extension VirtualMachineService {
     package func watch(
@@ -57,22 +58,14 @@ extension VirtualMachineService {
             }
             if code == nil { throw error }
         }
-        var response = Covey_V1_WaitVirtualMachineResponse()
-        response.exitCode = code ?? 0
-        return response
+        return .with { $0.exitCode = code ?? 0 }
     }
 
     private func changed(_ machine: VirtualMachine) -> Covey_V1_VirtualMachineEvent {
-        var event = Covey_V1_VirtualMachineEvent()
-        event.changed = Covey_V1_VirtualMachine(machine)
-        event.id = machine.metadata.id.description
-        return event
+        .with { ($0.changed, $0.id) = (.init(machine), machine.metadata.id.description) }
     }
 
     private func gone(_ id: MachineID, _ name: String) -> Covey_V1_VirtualMachineEvent {
-        var event = Covey_V1_VirtualMachineEvent()
-        event.deleted = Covey_V1_ResourceReference(ResourceReference("vm", name))
-        event.id = id.description
-        return event
+        .with { ($0.deleted, $0.id) = (.init(ResourceReference("vm", name)), id.description) }
     }
 }

@@ -3,6 +3,7 @@ internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Networks`.
 package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIService {
@@ -47,13 +48,10 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
     package func list(
         request: Covey_V1_ListNetworksRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListNetworksResponse {
-        let listing = try await context.repositories.networks.list(try Tenant(named: request.tenant))
-        let found = listing.items.filter { $0.metadata.has(request.labels) }
-        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListNetworksResponse()
-        response.items = page.items.map { Covey_V1_Network($0) }
-        response.nextPageToken = page.next
-        return response
+        let found = try await context.repositories.networks.list(
+            try Tenant(named: request.tenant), labels: request.labels)
+        let page = try Page(found.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func update(

@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Pools`.
 package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
@@ -41,13 +42,9 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
     package func list(
         request: Covey_V1_ListPoolsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListPoolsResponse {
-        let listing = try await context.repositories.pools.list(try Tenant(named: request.tenant))
-        let found = listing.items.filter { $0.metadata.has(request.labels) }
-        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListPoolsResponse()
-        response.items = page.items.map { Covey_V1_Pool($0) }
-        response.nextPageToken = page.next
-        return response
+        let found = try await context.repositories.pools.list(try Tenant(named: request.tenant), labels: request.labels)
+        let page = try Page(found.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func resize(
@@ -102,10 +99,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
                 node: snapshot.status.node ?? context.settings.node, ttl: claim.ttl, requestID: requestID)
             try await context.repositories.pools.countWait(pool.metadata.id)
         }
-        var answer = Covey_V1_VirtualMachineMutation()
-        answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
-        answer.operation = Covey_V1_Operation(made.operation)
-        return answer
+        return .with { ($0.virtualMachine, $0.operation) = (.init(made.machine), .init(made.operation)) }
     }
 
     private func pool(_ tenant: String, _ name: String) async throws -> Pool {

@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Snapshots`.
 package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APIService {
@@ -48,13 +49,10 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
     package func list(
         request: Covey_V1_ListSnapshotsRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListSnapshotsResponse {
-        let listing = try await context.repositories.snapshots.list(try Tenant(named: request.tenant))
-        let found = listing.items.filter { $0.metadata.has(request.labels) }
-        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListSnapshotsResponse()
-        response.items = page.items.map { Covey_V1_Snapshot($0) }
-        response.nextPageToken = page.next
-        return response
+        let found = try await context.repositories.snapshots.list(
+            try Tenant(named: request.tenant), labels: request.labels)
+        let page = try Page(found.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func delete(
@@ -95,10 +93,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
             made = try await context.repositories.snapshots.restore(
                 snapshot.metadata.id, cold: request.cold, requestID: requestID)
         }
-        var answer = Covey_V1_VirtualMachineMutation()
-        answer.virtualMachine = Covey_V1_VirtualMachine(made.machine)
-        answer.operation = Covey_V1_Operation(made.operation)
-        return answer
+        return .with { ($0.virtualMachine, $0.operation) = (.init(made.machine), .init(made.operation)) }
     }
 
     package func schedule(
@@ -123,9 +118,6 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
     }
 
     private func mutation(_ snapshot: Snapshot, _ operation: CoveyModel.Operation) -> Covey_V1_SnapshotMutation {
-        var answer = Covey_V1_SnapshotMutation()
-        answer.snapshot = Covey_V1_Snapshot(snapshot)
-        answer.operation = Covey_V1_Operation(operation)
-        return answer
+        .with { ($0.snapshot, $0.operation) = (.init(snapshot), .init(operation)) }
     }
 }

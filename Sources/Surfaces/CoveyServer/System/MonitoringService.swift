@@ -3,6 +3,7 @@ internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveySystem
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Monitoring`.
 package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, APIService {
@@ -59,10 +60,7 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
     ) async throws -> Covey_V1_ListNodesResponse {
         let nodes = try await context.listNodes().filter { $0.metadata.has(request.labels) }
         let page = try Page(nodes, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListNodesResponse()
-        response.items = page.items.map { Covey_V1_Node($0) }
-        response.nextPageToken = page.next
-        return response
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func nodeHistory(request: Covey_V1_NodeHistoryRequest, context call: ServerContext) async throws
@@ -128,8 +126,6 @@ package struct MonitoringService: Covey_V1_Monitoring.SimpleServiceProtocol, API
         let recovered = try await context.bounded("recovering \(id)") {
             try await $0.recover(on: node, leak: id, as: request.hasNewName ? request.newName : nil, in: tenant)
         }
-        var response = Covey_V1_RecoverLeakResponse()
-        response.resource = Covey_V1_ResourceReference(recovered)
-        return response
+        return .with { $0.resource = .init(recovered) }
     }
 }

@@ -2,6 +2,7 @@ package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 package import GRPCCore
+internal import SwiftProtobuf
 
 /// `covey.v1.Volumes`.
 package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService {
@@ -49,13 +50,10 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
     package func list(
         request: Covey_V1_ListVolumesRequest, context call: ServerContext
     ) async throws -> Covey_V1_ListVolumesResponse {
-        let listing = try await context.repositories.volumes.list(try Tenant(named: request.tenant))
-        let found = listing.items.filter { $0.metadata.has(request.labels) }
-        let page = try Page(found, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
-        var response = Covey_V1_ListVolumesResponse()
-        response.items = page.items.map { Covey_V1_Volume($0) }
-        response.nextPageToken = page.next
-        return response
+        let found = try await context.repositories.volumes.list(
+            try Tenant(named: request.tenant), labels: request.labels)
+        let page = try Page(found.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        return .with { ($0.items, $0.nextPageToken) = (page.items.map { .init($0) }, page.next) }
     }
 
     package func delete(
@@ -135,16 +133,10 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
     }
 
     private func mutation(_ volume: Volume, _ operation: Operation) -> Covey_V1_VolumeMutation {
-        var answer = Covey_V1_VolumeMutation()
-        answer.volume = Covey_V1_Volume(volume)
-        answer.operation = Covey_V1_Operation(operation)
-        return answer
+        .with { ($0.volume, $0.operation) = (.init(volume), .init(operation)) }
     }
 
     private func answer(_ both: (volume: Volume, machine: VirtualMachine)) -> Covey_V1_VolumeAttachmentResponse {
-        var answer = Covey_V1_VolumeAttachmentResponse()
-        answer.volume = Covey_V1_Volume(both.volume)
-        answer.virtualMachine = Covey_V1_VirtualMachine(both.machine)
-        return answer
+        .with { ($0.volume, $0.virtualMachine) = (.init(both.volume), .init(both.machine)) }
     }
 }
