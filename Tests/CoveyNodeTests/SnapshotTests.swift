@@ -157,8 +157,22 @@ import Testing
             "start.launched", "start.recorded", "start.resumed", "snapshot.secured", "fork.made", "snapshot.ready",
             "fork.stored",
         ])
-    func killed(point: String) async throws {
+    func killed(point: String) async throws { try await kill(at: point, keepsRun: false) }
+
+    @Test(
+        "a VM that has written little keeps its VMM through a snapshot, also if the daemon is killed",
+        arguments: [
+            "fork.begun", "snapshot.disk", "snapshot.memory", "fork.recorded", "snapshot.secured", "fork.made",
+            "snapshot.ready", "fork.stored",
+        ])
+    func killedWhileCopying(point: String) async throws { try await kill(at: point, keepsRun: true) }
+
+    @Test("an overlay is not copied while the VMM still writes to the layer of an interrupted snapshot")
+    func interruptedFreeze() async throws { try await kill(at: "snapshot.disk", keepsRun: false, thenHasOverlay: true) }
+
+    private func kill(at point: String, keepsRun: Bool, thenHasOverlay: Bool = false) async throws {
         try await Rig.with { rig in
+            if !keepsRun { rig.withoutOverlays() }
             try rig.start()
             let id = try await running(rig)
             await rig.kill()
@@ -167,9 +181,11 @@ import Testing
             let operation = try await take(rig, id, "one")
             try await deaths.end()
             await rig.kill()
+            if thenHasOverlay { rig.host.fail("overlay", with: nil) }
             try rig.start()
             let ended = try await rig.wait(operation)
             #expect(ended.status.state == .succeeded, "\(String(describing: ended.status.error))")
+            #expect(try await (rig.repositories.machines.get(id).status.runGeneration == 1) == keepsRun)
             #expect(try await rig.repositories.snapshots.get(.standard, "one").status.state == .ready)
             try await expectSource(rig, id)
             #expect(boots(rig) == 1, "\(rig.host.ledger)")
@@ -180,9 +196,13 @@ import Testing
 
     @Test(
         "a host that goes down before the memory is on its disk has no snapshot, and the machine boots",
-        arguments: ["fork.recorded", "start.recorded", "snapshot.secured"])
-    func rebooted(point: String) async throws {
+        arguments: [
+            ("fork.recorded", false), ("start.recorded", false), ("snapshot.secured", false), ("fork.recorded", true),
+            ("snapshot.secured", true),
+        ])
+    func rebooted(point: String, keepsRun: Bool) async throws {
         try await Rig.with { rig in
+            if !keepsRun { rig.withoutOverlays() }
             try rig.start()
             let id = try await running(rig)
             await rig.kill()
@@ -206,9 +226,10 @@ import Testing
 
     @Test(
         "one that cannot be taken, or is taken back, leaves the machine as it was and nothing else",
-        arguments: ["save", "layer", "cancel"])
-    func none(_ call: String) async throws {
+        arguments: ["save", "layer", "cancel"], [false, true])
+    func none(_ call: String, keepsRun: Bool) async throws {
         try await Rig.with { rig in
+            if !keepsRun { rig.withoutOverlays() }
             try rig.start()
             let id = try await running(rig)
             if call == "cancel" {
@@ -299,4 +320,9 @@ import Testing
             #expect(try await rig.wait(try await take(rig, id, "fits")).status.state == .succeeded)
         }
     }
+}
+
+extension Rig {
+    /// Makes each snapshot of a running VM freeze its disk and replace its VMM.
+    func withoutOverlays() { host.fail("overlay", with: CoveyError(.notFound, "no overlay")) }
 }

@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 package import CoveyStorage
 internal import CoveySystem
 internal import Glibc
@@ -103,24 +103,44 @@ struct LayeredDisks: Sendable {
         }
     }
 
+    /// Gives a disk a new overlay on some layers. Until the list is replaced, the disk is what it was. Blocks.
+    private static func publish(_ path: String, on layers: [Layer], fill: (_ overlay: String) throws -> Void) throws {
+        let (own, before) = ("\(path).\(UInt32.random(in: .min ... .max)).qcow2", try stack(path))
+        do {
+            try fill(own)
+            try writeFileAtomically(list(path), Array(Stack(own: own, layers: layers).text.utf8))
+        } catch {
+            // The list is in place if only its sync has failed.
+            if try stack(path)?.own != own { try removeFile(own) }
+            throw error
+        }
+        if let before { try removeFile(before.own) }
+    }
+
+    /// Gives a disk an empty overlay on a new layer, which `create` puts in place. Blocks.
+    private static func publish(
+        _ path: String, size: ByteCount, on new: Layer, over layers: [Layer], create: () throws -> Void
+    ) throws {
+        try publish(path, on: [new] + layers) { own in
+            try removeFile(new.path)
+            do {
+                try create()
+                try OverlayDisks.write(
+                    Qcow2Overlay(size: size, backing: new.path, backingFormat: new.format.rawValue), to: own)
+                try syncFolder(parentFolder(new.path))
+            } catch {
+                try removeFile(new.path)
+                throw error
+            }
+        }
+    }
+
     /// Makes a disk's own file a layer. `file` is that file, and `layers` what it stands on.
     func put(_ file: Layer, over layers: [Layer], at path: String, as layer: String, size: ByteCount) async throws {
         try await pool.run { @Sendable () throws in
-            let made = "\(layer).\(file.format.rawValue)"
-            try removeFile(made)
-            // A second name: until the list is there, the disk is what it was.
-            try check("link", made) { link(file.path, made) }
-            let own = "\(path).\(UInt32.random(in: .min ... .max)).qcow2"
-            do {
-                let stack = Stack(own: own, layers: [Layer(path: made, format: file.format)] + layers)
-                try OverlayDisks.write(
-                    Qcow2Overlay(size: size, backing: made, backingFormat: file.format.rawValue), to: own)
-                try syncFolder(parentFolder(made))
-                try writeFileAtomically(LayeredDisks.list(path), Array(stack.text.utf8))
-            } catch {
-                try removeFile(own)
-                try removeFile(made)
-                throw error
+            let new = Layer(path: "\(layer).\(file.format.rawValue)", format: file.format)
+            try Self.publish(path, size: size, on: new, over: layers) {
+                try check("link", new.path) { link(file.path, new.path) }
             }
             try removeFile(file.path)
         }
@@ -129,19 +149,23 @@ struct LayeredDisks: Sendable {
     /// Makes a raw file the only layer of a new disk.
     func adopt(_ file: String, at path: String, as layer: String) async throws {
         try await pool.run { @Sendable () throws in
-            let made = "\(layer).raw"
-            let own = "\(path).\(UInt32.random(in: .min ... .max)).qcow2"
-            let size = try FileFacts(file).size
-            do {
-                try check("rename", made) { rename(file, made) }
-                try OverlayDisks.write(Qcow2Overlay(size: ByteCount(size), backing: made), to: own)
-                try syncFolder(parentFolder(made))
-                let stack = Stack(own: own, layers: [Layer(path: made, format: .raw)])
-                try writeFileAtomically(LayeredDisks.list(path), Array(stack.text.utf8))
-            } catch {
-                try removeFile(own)
-                try removeFile(made)
-                throw error
+            let new = Layer(path: "\(layer).raw", format: .raw)
+            try Self.publish(path, size: ByteCount(try FileFacts(file).size), on: new, over: []) {
+                try check("rename", new.path) { rename(file, new.path) }
+            }
+        }
+    }
+
+    /// See ``LayeringDiskStore/branch(_:to:as:over:)``.
+    func branch(_ source: String, to path: String, as layer: String, over image: StoredImage) async throws {
+        try await pool.copying { given in
+            let stack = try Self.stack(source) ?? Stack(own: OverlayDisks.file(source), layers: [])
+            let (new, below) = (Layer(path: "\(layer).qcow2", format: .qcow2), stack.layers.first?.path ?? image.path)
+            guard let size = try OverlayDisks.present(stack.own, over: below, ofAtLeast: image.size)?.size else {
+                throw DiskSize.otherDisk
+            }
+            try Self.publish(path, size: size, on: new, over: stack.layers) {
+                try FileCopy.copy(stack.own, to: new.path) { given.isRaised }
             }
         }
     }
@@ -152,18 +176,8 @@ struct LayeredDisks: Sendable {
             guard let stack = try LayeredDisks.stack(source), let below = stack.layers.first,
                 let size = try OverlayDisks.present(stack.own, over: below.path, ofAtLeast: image.size)?.size
             else { throw CoveyError(.conflict, "the disk \(source) has no layers") }
-            let own = "\(path).\(UInt32.random(in: .min ... .max)).qcow2"
-            do {
-                try OverlayDisks.write(
-                    Qcow2Overlay(size: size, backing: below.path, backingFormat: below.format.rawValue), to: own)
-                let before = try LayeredDisks.stack(path)
-                try writeFileAtomically(
-                    LayeredDisks.list(path), Array(Stack(own: own, layers: stack.layers).text.utf8))
-                if let before { try removeFile(before.own) }
-            } catch {
-                try removeFile(own)
-                throw error
-            }
+            let overlay = Qcow2Overlay(size: size, backing: below.path, backingFormat: below.format.rawValue)
+            try Self.publish(path, on: stack.layers) { try OverlayDisks.write(overlay, to: $0) }
         }
     }
 
@@ -171,17 +185,7 @@ struct LayeredDisks: Sendable {
     func copy(from source: String, to path: String) async throws {
         try await pool.copying { given in
             guard let stack = try LayeredDisks.stack(source) else { return }
-            let own = "\(path).\(UInt32.random(in: .min ... .max)).qcow2"
-            do {
-                try FileCopy.copy(stack.own, to: own) { given.isRaised }
-                let before = try LayeredDisks.stack(path)
-                try writeFileAtomically(
-                    LayeredDisks.list(path), Array(Stack(own: own, layers: stack.layers).text.utf8))
-                if let before { try removeFile(before.own) }
-            } catch {
-                try removeFile(own)
-                throw error
-            }
+            try Self.publish(path, on: stack.layers) { try FileCopy.copy(stack.own, to: $0) { given.isRaised } }
         }
     }
 
@@ -217,6 +221,15 @@ extension RootDisks: LayeringDiskStore {
         let present = try await create(at: path, over: image, size: nil)
         try await layered.put(file, over: below, at: path, as: layer, size: try await size(of: present, over: image))
         return try await layered.open(path, over: image, size: nil)
+    }
+
+    package func overlaySize(at path: String) async throws -> ByteCount? {
+        let overlay = try await layered.stack(at: path)?.own ?? OverlayDisks.file(path)
+        return fileExists(overlay) ? ByteCount(try FileFacts(overlay).allocated) : nil
+    }
+
+    package func branch(_ source: String, to path: String, as layer: String, over image: StoredImage) async throws {
+        try await layered.branch(source, to: path, as: layer, over: image)
     }
 
     package func checkLayers(at path: String) async throws {

@@ -102,6 +102,13 @@ package protocol LayeringDiskStore: RootDiskStore {
     /// - Throws: ``ErrorCode/unsupported`` for one that cannot have layers, ``ErrorCode/exhausted`` on a full disk.
     func putLayer(at path: String, as layer: String, over image: StoredImage) async throws -> RootDisk
 
+    /// The disk space of a disk's own overlay; nil if it has none.
+    func overlaySize(at path: String) async throws -> ByteCount?
+
+    /// Creates or replaces the disk at `path`, on the layers of `source` and a copy of its overlay, which becomes
+    /// `layer`. Nobody may write to `source` meanwhile; it is not changed.
+    func branch(_ source: String, to path: String, as layer: String, over image: StoredImage) async throws
+
     /// Errors: ``ErrorCode/unsupported`` for a disk that cannot have layers.
     func checkLayers(at path: String) async throws
 

@@ -20,7 +20,9 @@ struct SnapshotTests {
         }
         try await eventually("it counts") { try await counted("past").count > 5 }
         let boot = try await host.bootID("past")
+        let vmm = try #require(try await host.inspect("past").status.pid)
         let taken = try await host.succeed("snapshot", "create", "past", "then")
+        #expect(try await host.inspect("past").status.pid == vmm)
         #expect(taken.lines == ["then"] && taken.error.contains("was paused for"), "\(taken)")
         #expect(try await host.bootID("past") == boot)
         let after = try await counted("past").count
@@ -82,8 +84,11 @@ struct SnapshotTests {
             let write =
                 "dd if=/dev/urandom of=/root/part\(number) bs=64k count=\(Soak.count(3, soak: 20)) 2>/dev/null; "
                 + "dd if=/dev/urandom of=/root/part1 bs=4k seek=\(number * 3) count=2 conv=notrunc 2>/dev/null; sync; "
-            sums.append(try await host.succeed("exec", "deep", "--", "sh", "-c", write + sum).text)
+            // Too much for a snapshot to copy, so the overlay becomes a layer. The fifth copies it, above four layers.
+            let fill = number == 5 ? "" : "dd if=/dev/zero of=/root/fill bs=1M count=33 oflag=direct conv=notrunc; "
+            sums.append(try await host.succeed("exec", "deep", "--", "sh", "-c", fill + write + sum).text)
             try await host.succeed("snapshot", "create", "deep", "deep-\(number)")
+            if number == 6 { #expect(try await host.inspect("deep").status.diskLayers == 5) }
             if number != 5 { try await host.succeed("snapshot", "rm", "deep-\(number)") }
         }
         try await eventually("the layers are merged", within: .seconds(120)) {

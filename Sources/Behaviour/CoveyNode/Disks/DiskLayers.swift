@@ -8,6 +8,8 @@ internal import Logging
 final class DiskLayers: Sendable {
     /// Each layer, volume and interface takes one of the descriptors that the guard can pass to a VMM.
     private static let maximumDescriptors = 28
+    /// Bounds the pause and the disk space that a snapshot spends on copying an overlay.
+    private static let largestCopy = ByteCount.mebibytes(32)
 
     /// Nil if this node's root disks cannot have layers.
     let disks: (any LayeringDiskStore)?
@@ -38,6 +40,34 @@ final class DiskLayers: Sendable {
                 _ = try await disks.putLayer(at: disk, as: layer, over: image)
             }
             try await disks.share(disk, with: path, over: image)
+        }
+    }
+
+    /// Whether a running VM's own writes are few enough for ``branch(_:for:)``, and all in its overlay.
+    func canBranch(_ machine: VirtualMachine) async throws -> Bool {
+        let disk = node.layout.disk(machine.metadata.id)
+        guard let disks, let size = try await disks.overlaySize(at: disk), size <= Self.largestCopy else {
+            return false
+        }
+        return try await disks.layers(at: disk).allSatisfy { isImmutable($0, under: machine) }
+    }
+
+    /// After an interrupted or failed fork, the current run still writes to the layer that was created for it.
+    func isImmutable(_ layer: String, under machine: VirtualMachine) -> Bool {
+        let generation = machine.status.runGeneration
+        // Each VM counts its own runs, so the origin's layer may have the same number.
+        let origin = machine.status.beganWith.map { node.layout.layer($0, run: generation) }
+        return layer == origin || !layer.hasSuffix("-\(generation)")
+    }
+
+    /// Gives a snapshot the disk of a paused VM, which keeps its overlay. A repeat copies the overlay again.
+    func branch(_ machine: VirtualMachine, for template: TemplateID) async throws {
+        guard let base = machine.spec.imageID, let disks else { return }
+        let (image, layout) = (try await images.image(base), node.layout)
+        try await withChainsLocked {
+            try await disks.branch(
+                layout.disk(machine.metadata.id), to: layout.snapshotDisk(template),
+                as: layout.layer(template, run: machine.status.runGeneration), over: image)
         }
     }
 

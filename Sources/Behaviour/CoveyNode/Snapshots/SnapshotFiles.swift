@@ -33,11 +33,16 @@ final class SnapshotFiles: Sendable {
 
     /// Shares a VM's disk and saved memory with a snapshot. Idempotent while the VM does not run.
     func capture(
-        _ template: TemplateID, of machine: VirtualMachine, memory: KeptMemory?, at: Timestamp, _ writer: MachineWriter
+        _ template: TemplateID, of machine: VirtualMachine, memory: KeptMemory?, at: Timestamp, keepsRun: Bool = false,
+        _ writer: MachineWriter
     ) async throws {
         let (layout, target) = (node.layout, directory(template))
         try await checkQuota(template, of: machine, memory: memory, writer)
-        try await layers.freeze(machine, for: template, sharingWith: layout.snapshotDisk(template))
+        if keepsRun {
+            try await layers.branch(machine, for: template)
+        } else {
+            try await layers.freeze(machine, for: template, sharingWith: layout.snapshotDisk(template))
+        }
         try node.faults.reach("snapshot.disk")
         let (record, written) = try await node.pool.run {
             let record = try memory?.share(with: target)

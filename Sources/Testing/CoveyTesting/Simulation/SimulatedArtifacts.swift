@@ -131,6 +131,17 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
         return RootDisk(strategy: .copy, path: path, format: .raw)
     }
 
+    /// A disk has no overlay while the call `overlay` is set to fail.
+    package func overlaySize(at path: String) async throws -> ByteCount? {
+        (try? host.check("overlay")) == nil ? nil : ByteCount(try FileFacts(path).size)
+    }
+
+    package func branch(_ source: String, to path: String, as layer: String, over image: StoredImage) async throws {
+        try await share(source, with: path, over: image)
+        try writeFileAtomically(path, try readFile(source, limit: 1 << 20))
+        _ = try await putLayer(at: path, as: layer, over: image)
+    }
+
     package func share(_ source: String, with path: String, over image: StoredImage) async throws {
         let below = try await layers(at: source)
         try makeFolder(parentFolder(path))

@@ -7,8 +7,14 @@ internal import Synchronization
 
 /// Captures the memory and disk of a running VM, for a fork or a snapshot.
 ///
-/// Both become immutable, and the VM continues from them in its next run. The ``ForkJob`` does the rest.
+/// Both become immutable, and the VM continues from them in its next run. A snapshot of a VM that has written little
+/// copies them instead, and the run continues. The ``ForkJob`` does the rest.
 final class CaptureJob: MachineJob {
+    enum Output: Hashable, Sendable {
+        case handedOver(SuspendedRun)
+        case copied(TemplateID, pausedAt: Timestamp)
+    }
+
     let vm: MachineContext
     let task = JobTask()
     private let saved: SavedMemory
@@ -54,7 +60,7 @@ final class CaptureJob: MachineJob {
         }
         failure = nil
         run.note(.saving(true))
-        launch(in: run) { [vm, saved, templates] in
+        launch(in: run) { [vm, saved, templates, layers] in
             let (directory, limit) = (templates.directory(request.template), machine.saveLimit)
             let pausedAt = Mutex(vm.clock.now())
             let devices = try await vm.pool.run { try directory.begin() }
@@ -74,6 +80,13 @@ final class CaptureJob: MachineJob {
                 try await quiesce()
                 // A snapshot must survive a host reboot, so its memory goes to disk while the VM is paused.
                 let state = try await vm.pool.run { try saved.directory.begin() }
+                if try await layers.canBranch(machine) {
+                    // A VMM that is paused first has flushed its disks, and keeps them open.
+                    try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
+                    try await vmm.save(to: state, within: limit)
+                    _ = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)
+                    return .copied(request.template, pausedAt: pausedAt.withLock { $0 })
+                }
                 memory = try await vmm.save(to: state, devices: devices, within: limit)
                 size = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)
                 record.ownsMemory = true
@@ -84,18 +97,20 @@ final class CaptureJob: MachineJob {
             try vm.faults.reach("fork.written")
             let deviceSize = try await saved.commit(directory, devices, record, within: limit)
             try vm.faults.reach("fork.kept")
-            return SuspendedRun(
-                runGeneration: run.generation, at: pausedAt.withLock { $0 }, size: max(size, deviceSize),
-                template: request.template, copiesMemory: memory == nil)
+            return .handedOver(
+                SuspendedRun(
+                    runGeneration: run.generation, at: pausedAt.withLock { $0 }, size: max(size, deviceSize),
+                    template: request.template, copiesMemory: memory == nil))
         }
         return false
     }
 
-    func finish(_ result: Result<SuspendedRun, CoveyError>) async throws {
+    func finish(_ result: Result<Output, CoveyError>) async throws {
         vm.run?.note(.saving(false))
         switch (result, failure) {
         case (.failure(let error), _), (.success, let error?): try await fail(error)
-        case (.success(let suspended), nil): try await captureDisk(suspended)
+        case (.success(.handedOver(let suspended)), nil): try await captureDisk(suspended)
+        case (.success(.copied(let template, let pausedAt)), nil): try await copyDisk(template, pausedAt: pausedAt)
         }
     }
 
@@ -135,6 +150,22 @@ final class CaptureJob: MachineJob {
         }
         try vm.faults.reach("fork.recorded")
         if template != nil { _ = try await fork.advance(machine) }
+    }
+
+    private func copyDisk(_ template: TemplateID, pausedAt: Timestamp) async throws {
+        let source = try await vm.store.load()
+        if source.pendingFork?.template != template {
+            try await templates.remove(template)
+        } else if source.status.forking != template {
+            do {
+                try await files.capture(
+                    template, of: source, memory: saved.directory, at: pausedAt, keepsRun: true, vm.store)
+            } catch let error where !(error is FaultInjected) { return try await fail(CoveyError.wrapping(error)) }
+            try await vm.store.updateStatus { $0.forking = template }
+            try vm.faults.reach("fork.recorded")
+        }
+        try await rollback.continueRun()
+        fork.noteContinued(template, pausedAt: pausedAt)
     }
 
     private func fail(_ error: CoveyError) async throws {

@@ -58,6 +58,12 @@ final class ForkJob: MachineJob, ProgressHook, RunObserver {
         downtime = .milliseconds(vm.clock.now().milliseconds - pause.at.milliseconds)
     }
 
+    /// Notes that the source of a snapshot runs again, in the same VMM.
+    func noteContinued(_ template: TemplateID, pausedAt: Timestamp) {
+        pause = (template, pausedAt, false)
+        downtime = .milliseconds(vm.clock.now().milliseconds - pausedAt.milliseconds)
+    }
+
     func advance(_ machine: VirtualMachine) async throws -> Bool {
         guard let template = machine.status.forking else { return try await handleStoppedSource(machine) }
         guard let request = machine.spec.fork, request.template == template else {

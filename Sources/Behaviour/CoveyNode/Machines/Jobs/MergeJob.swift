@@ -45,7 +45,8 @@ final class MergeJob: MachineJob, ReconcileHook {
         do { chain = try await disks.layers(at: vm.layout.disk(vm.id)) } catch {
             return try await finish(.failure(CoveyError.wrapping(error)))
         }
-        guard let newest = newestImmutable(chain, machine) else { return }
+        let hasRun = vm.slot.presence != .none
+        guard let newest = chain.first(where: { !hasRun || layers.isImmutable($0, under: machine) }) else { return }
         try vm.faults.reach("layers.begun")
         launch { [layers, id = vm.id] in
             try await layers.merge(id, from: newest)
@@ -64,14 +65,5 @@ final class MergeJob: MachineJob, ReconcileHook {
         try await vm.store.updateStatus { $0.diskLayers = depth }
         // The current run's layers can be merged only after it has ended.
         if depth > Self.maximumLayers { failedAt = vm.clock.uptime() }
-    }
-
-    /// After an interrupted or failed fork, the current run still writes to the layer that was created for it.
-    private func newestImmutable(_ chain: [String], _ machine: VirtualMachine) -> String? {
-        guard vm.slot.presence != .none else { return chain.first }
-        let generation = machine.status.runGeneration
-        // Each VM counts its own runs, so the origin's layer may have the same number.
-        let origin = machine.status.beganWith.map { vm.layout.layer($0, run: generation) }
-        return chain.first { $0 == origin || !$0.hasSuffix("-\(generation)") }
     }
 }

@@ -25,9 +25,7 @@ struct SaveRollback {
 
     func failFork(_ request: ForkRequest, _ error: CoveyError) async throws {
         vm.logger.warning("fork or snapshot failed", metadata: ["error": "\(error)"])
-        reconnect()
-        try await resumeGuest()
-        try await saved.remove()
+        try await continueRun()
         try await templates.remove(request.template)
         if request.isSnapshot { try await snapshots.fail(request, error) }
         try vm.faults.reach("fork.refused")
@@ -44,6 +42,13 @@ struct SaveRollback {
         if machine.spec.hold != nil { return }
         try await operations.refresh()
         try await vm.store.updateSpec { $0.cancelSuspend() }
+    }
+
+    /// Resumes the guest in its VMM, and discards its own saved memory.
+    func continueRun() async throws {
+        reconnect()
+        try await resumeGuest()
+        try await saved.remove()
     }
 
     private func reconnect() {
