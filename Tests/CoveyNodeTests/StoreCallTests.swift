@@ -35,7 +35,6 @@ import Testing
             }
             _ = try await run(["first"])
             let counts = try await run((1...count).map { "t\($0)" })
-            print("CALLS", counts.total, counts.calls.sorted { $0.value > $1.value })
             #expect(counts.total <= 50 * count, "\(counts.calls.sorted { $0.value > $1.value })")
         }
     }
@@ -43,18 +42,30 @@ import Testing
     @Test("a create, a lookup of an unknown name and a list page read as much among 200 VMs as among 20")
     func scale() async throws {
         let store = CountingStore(MemoryStore())
-        let machines = try await Repositories.open(store, ids: Rig.ids, now: Rig.now).machines
-        let node = Rig.ids.next(Node.self)
+        let repositories = try await Repositories.open(store, ids: Rig.ids, now: Rig.now)
+        let (machines, node) = (repositories.machines, Rig.ids.next(Node.self))
+        try await repositories.nodes.register(.simulated("n", id: node, cpus: 200, memory: .gibibytes(1024)))
+        func create(_ number: Int) async throws {
+            _ = try await machines.create(
+                .standard, name: "v\(number)", spec: MachineSpec(image: "i"), node: node, requestID: "\(number)")
+        }
         var seen: [CountingStore.Counts] = []
         for number in 1...200 {
             _ = store.take()
-            _ = try await machines.create(
-                .standard, name: "v\(number)", spec: MachineSpec(image: "i"), node: node, requestID: "\(number)")
+            try await create(number)
             guard number == 20 || number == 200 else { continue }
             #expect(try await ifFound { try await machines.get(.standard, "unknown") } == nil)
+            #expect(try await ifFound { try await machines.get(.standard, "\(node)") } == nil)
+            let id = try await machines.get(.standard, "v1").metadata.id
+            #expect(try await machines.get(.standard, "\(id)".uppercased()).metadata.name == "v1")
             #expect(try await machines.page(.standard, labels: [:], after: "", limit: 10).items.count == 10)
             seen.append(store.take())
         }
         #expect(seen[0] == seen[1])
+        // The node is full, and a deletion makes room for exactly one more.
+        try await machines.remove(machines.get(.standard, "v1").metadata.id)
+        try await create(201)
+        let refusal = await #expect(throws: CoveyError.self) { try await create(202) }
+        #expect(refusal?.code == .exhausted)
     }
 }

@@ -125,7 +125,7 @@ package struct ResourceTable<Resource: StoredResource>: Sendable {
 
     @_semantics("optimize.sil.specialize.generic.never")
     private func find(_ tenant: Tenant, _ reference: String) async throws -> Loaded<Resource> {
-        if let id = Identifier<Resource>(reference), try await owner(id) == tenant.description {
+        if let id = Identifier<Resource>(reference.lowercased()), try await owner(id) == tenant.description {
             return try await load(tenant.description, id).loaded
         }
         let name = KeySpace.name(Resource.kind, tenant.description, reference)
@@ -136,7 +136,7 @@ package struct ResourceTable<Resource: StoredResource>: Sendable {
         }
         var found: Set<Identifier<Resource>> = []
         let part = reference.lowercased()
-        if part.utf8.count >= 4, part.allSatisfy({ $0.isHexDigit || $0 == "-" }) {
+        if (4..<36).contains(part.utf8.count), part.allSatisfy({ $0.isHexDigit || $0 == "-" }) {
             for entry in try await core.store.list(KeySpace.owners(Resource.kind)).entries {
                 let text = KeySpace.last(entry.key)
                 guard text.hasPrefix(part) || text.hasSuffix(part), entry.text == "\(tenant)",

@@ -3,13 +3,14 @@ internal import CoveyModel
 /// The capacity that VMs hold on nodes.
 ///
 /// A node's usage is the sum of its reservations, so it cannot drift. Every transaction that increases it rewrites the
-/// node's `reserved` key, and compares that key if the node has a policy.
+/// node's `reserved` key, and compares that key if the node has a policy. The key then holds an upper bound of the sum,
+/// so the reservations are read only if an increase does not fit beside it. An empty key has no bound.
 struct Reservations: Sendable {
     /// A node, and the last increase of its usage. It must be read before the node's reservations.
     struct Ledger {
         let node: Node
         let record: StoreEntry
-        let reserved: Revision
+        let reserved: StoreEntry?
 
         static func keys(_ node: NodeID) -> [StoreKey] { [KeySpace.node(node), KeySpace.reserved(node)] }
     }
@@ -22,6 +23,8 @@ struct Reservations: Sendable {
         let ledger: Ledger?
         var draft: Draft
     }
+
+    private static let boundFormat = RecordFormat<Resources>("reserved")
 
     let core: RepositoryCore
     private var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
@@ -38,23 +41,34 @@ struct Reservations: Sendable {
 
     func decode(_ entry: StoreEntry?) -> Reservation? { entry.flatMap { try? Reservation.format.decode($0.value) } }
 
-    /// The compares under which a node has room for an increase. Errors: ``ErrorCode/exhausted`` if it has none.
-    func check(_ increase: Resources, on id: NodeID, ledger known: Ledger? = nil) async throws -> [Compare] {
+    /// The compares under which a node has room for an increase, and the bound after it.
+    /// Errors: ``ErrorCode/exhausted`` if it has none.
+    func check(_ increase: Resources, on id: NodeID, ledger known: Ledger? = nil) async throws -> (
+        compares: [Compare], bound: Resources?
+    ) {
         var ledger = known
         if ledger == nil { ledger = try self.ledger(try await core.store.get(all: Ledger.keys(id)).entries[...]) }
-        guard let ledger, ledger.node.spec.overcommit != nil else { return [] }
+        guard let ledger, ledger.node.spec.overcommit != nil else { return ([], nil) }
         let node = ledger.node
-        let held = try await list(KeySpace.reservations(id))[id] ?? []
-        if let shortage = increase.shortage(in: held.reduce(node.capacity) { $0 - $1.resources }) {
+        let used: Resources
+        if let bound = try? Self.boundFormat.decode(ledger.reserved?.value ?? []),
+            increase.fits(in: node.capacity - bound)
+        {
+            used = bound
+        } else {
+            used = try await (list(KeySpace.reservations(id))[id] ?? []).reduce(.zero) { $0 + $1.resources }
+        }
+        if let shortage = increase.shortage(in: node.capacity - used) {
             throw CoveyError(
                 .exhausted, "node \(node.metadata.name) has \(shortage)",
                 remedy: "stop or remove VMs there, or raise its limits with covey node set --overcommit",
                 resource: ResourceReference("node", node.metadata.name))
         }
-        return [
+        let compares: [Compare] = [
             .modRevision(ledger.record.key, ledger.record.modRevision),
-            .modRevision(KeySpace.reserved(id), ledger.reserved),
+            .modRevision(KeySpace.reserved(id), ledger.reserved?.modRevision ?? .zero),
         ]
+        return (compares, used + increase)
     }
 
     /// Decodes the entries of ``Ledger/keys(_:)``; nil if the node has no record.
@@ -62,7 +76,7 @@ struct Reservations: Sendable {
         guard let record = entries.first ?? nil else { return nil }
         return Ledger(
             node: try Nodes(core: core).decode(record), record: record,
-            reserved: (entries.last ?? nil)?.modRevision ?? .zero)
+            reserved: entries.last ?? nil)
     }
 
     /// Adds a reservation in place of `old`. Errors: ``ErrorCode/exhausted`` if the node lacks the difference.
@@ -70,14 +84,15 @@ struct Reservations: Sendable {
         _ reservation: Reservation, replacing old: Reservation? = nil, on node: NodeID, ledger: Ledger? = nil,
         _ draft: inout Draft
     ) async throws {
-        draft.compares += try await check(reservation.resources - (old?.resources ?? .zero), on: node, ledger: ledger)
-        try put(reservation, on: node, &draft)
+        let room = try await check(reservation.resources - (old?.resources ?? .zero), on: node, ledger: ledger)
+        draft.compares += room.compares
+        try put(reservation, on: node, bound: room.bound, &draft)
     }
 
     /// Adds a reservation without a check.
-    func put(_ reservation: Reservation, on node: NodeID, _ draft: inout Draft) throws {
+    func put(_ reservation: Reservation, on node: NodeID, bound: Resources? = nil, _ draft: inout Draft) throws {
         draft.put(KeySpace.reservation(node, reservation.machine), try Reservation.format.encode(reservation))
-        draft.put(KeySpace.reserved(node), [])
+        draft.put(KeySpace.reserved(node), try bound.map { try Self.boundFormat.encode($0) } ?? [])
     }
 
     /// See ``MachineWriter/reserve()``.
@@ -132,7 +147,12 @@ struct Reservations: Sendable {
                 (wanted.resources.cpus, wanted.resources.memory) = (held.resources.cpus, held.resources.memory)
                 wanted.isEvicted = held.isEvicted
             }
-            if wanted != held { try put(wanted, on: node, &draft) }
+            if let held, wanted != held, wanted.resources.fits(in: held.resources) {
+                // A release leaves the bound valid.
+                draft.put(KeySpace.reservation(node, id), try Reservation.format.encode(wanted))
+            } else if wanted != held {
+                try put(wanted, on: node, &draft)
+            }
             if rests, isQueued { draft.delete(KeySpace.pending(id)) }
             if rests, loaded.status.unscheduled != nil {
                 var status = loaded.status
