@@ -127,4 +127,31 @@ import Testing
                     == .notFound)
         }
     }
+
+    @Test(
+        "a ready VM can be waited for if its image supplies a command, and not otherwise", arguments: [[], ["serve"]])
+    func waitForImageCommand(command: [String]) async throws {
+        try await TestServer.with { server in
+            _ = (try await server.addKernel(), try await server.addImage("base"))
+            let (records, request) = (server.repositories, request())
+            let machine = try await server.call { try await $0.machines.create(request) }.subject
+            try await records.images.updateStatus(#require(machine.spec.imageID)) {
+                $0.configuration = ImageConfiguration(entrypoint: command)
+            }
+            try await records.machines.updateStatus(machine.metadata.id) {
+                $0.phase = .running
+                $0.conditions.set(Condition(type: "Ready", state: .yes, reason: "", message: "", since: records.now()))
+            }
+            async let code = server.call { try await $0.machines.waitForExit(machine.metadata.name) }
+            if !command.isEmpty {
+                // Nothing shows that a call has begun to wait. An early exit code would only weaken the test.
+                try await Task.sleep(for: .milliseconds(300))
+                try await records.machines.updateStatus(machine.metadata.id) { $0.exitCode = 3 }
+            }
+            do {
+                let received = try await code
+                #expect(received == 3)
+            } catch let error as CoveyError { #expect(command.isEmpty && error.code == .conflict) }
+        }
+    }
 }

@@ -3,7 +3,9 @@ extension VirtualMachine {
     package var isReady: Bool { status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
 
     /// Whether its command has exited. Errors: why it will have no exit code.
-    package func hasExited() throws(CoveyError) -> Bool {
+    ///
+    /// - Parameter image: Its image, which may supply the command.
+    package func hasExited(image: ImageConfiguration) throws(CoveyError) -> Bool {
         if status.exitCode != nil { return true }
         let name = metadata.name
         switch status.phase {
@@ -14,7 +16,7 @@ extension VirtualMachine {
                 ?? CoveyError(
                     .failure, "vm \(name) stopped without an exit code from its command",
                     remedy: "for details: covey vm inspect \(name)")
-        case .running where spec.program == nil && isReady:
+        case .running where spec.mainProgram(in: image) == nil && isReady:
             throw CoveyError(
                 .conflict, "vm \(name) has no command to wait for",
                 remedy: "use --for stopped instead", resource: ResourceReference("vm", name))
@@ -44,5 +46,13 @@ extension VirtualMachine {
         guard let end = status.lastEnd else { return false }
         if end == .rebooted || end == .hostDown { return true }
         return spec.restart.restarts(after: end, exitCode: status.exitCode, restarts: status.restarts)
+    }
+}
+
+extension MachineSpec {
+    /// The command that the VM ends with: its own, or else that of an image without an init.
+    package func mainProgram(in image: ImageConfiguration) -> Program? {
+        let usesImage = (task == nil || origin != nil) && image.initPath == nil && !image.mainArguments.isEmpty
+        return program ?? (usesImage ? Program(arguments: image.mainArguments) : nil)
     }
 }

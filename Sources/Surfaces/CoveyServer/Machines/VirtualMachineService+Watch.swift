@@ -51,7 +51,13 @@ extension VirtualMachineService {
         do {
             let first = try await machine(request.tenant, request.name)
             id = first.metadata.id
-            code = try await context.wait(for: first) { try $0.hasExited() }.status.exitCode
+            // The image is complete by the time that the VM is ready.
+            var image = ImageConfiguration()
+            let started = try await context.wait(for: first) { try $0.isReady || $0.hasExited(image: image) }
+            if started.status.exitCode == nil, let imageID = started.spec.imageID {
+                image = try await context.repositories.images.get(imageID).status.configuration
+            }
+            code = try await context.wait(for: started) { try $0.hasExited(image: image) }.status.exitCode
         } catch let error as CoveyError where error.code == .notFound {
             if let id {
                 code = try await context.repositories.events.exitCode(ofDeleted: id, Tenant(named: request.tenant))

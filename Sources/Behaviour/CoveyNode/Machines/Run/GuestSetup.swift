@@ -144,10 +144,9 @@ extension CoveyError {
 extension MachineSpec {
     /// The first that exists of the VM's command, the image's init and its entrypoint; otherwise only execs.
     fileprivate func purpose(_ image: ImageConfiguration) -> GuestPurpose {
-        if let program { return .program(program) }
+        if let program = mainProgram(in: image) { return .program(program) }
         if task != nil, origin == nil { return .idle }
-        if let path = image.initPath { return .imageInit(path: path) }
-        return image.mainArguments.isEmpty ? .idle : .program(Program(arguments: image.mainArguments))
+        return image.initPath.map { .imageInit(path: $0) } ?? .idle
     }
 
     fileprivate func readiness(_ purpose: GuestPurpose) -> GuestReadiness? {

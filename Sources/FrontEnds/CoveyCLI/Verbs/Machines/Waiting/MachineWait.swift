@@ -28,13 +28,17 @@ struct MachineWait: Sendable {
             // The VM's own error also ends the watch. It is thrown below, where it cannot be mistaken for an outage.
             try await client.machines.watchUntil(first.id) { (try? reached($0)) != false }
         }
-        guard let last else {
+        guard var last else {
             // With --rm, the deletion may be the first change that the watch reports.
             guard goal == .exit, let code = try? await client.machines.waitForExit("\(first.id)") else {
                 throw CoveyError.notFound("vm", first.name)
             }
             (known.status.phase, known.status.exitCode) = (.deleting, code)
             return known
+        }
+        if goal == .exit, last.status.exitCode == nil, last.status.phase == .running {
+            // Only the daemon knows whether the image supplies a command.
+            last.status.exitCode = try await client.machines.waitForExit("\(first.id)")
         }
         _ = try reached(last)
         return last
@@ -46,7 +50,7 @@ struct MachineWait: Sendable {
         switch goal {
         case .deleted: return false
         case .stopped: return phase == .stopped || phase == .failed
-        case .exit: return try machine.hasExited()
+        case .exit: return try machine.hasExited(image: ImageConfiguration())
         case .running, .ready:
             if phase == .failed {
                 throw machine.status.lastError
