@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import Synchronization
 
 /// The machines whose disks are being copied: they do not start meanwhile.
@@ -12,7 +13,7 @@ final class DiskLoans: Sendable {
     }
 
     private let machines = Mutex<[MachineID: Loan]>([:])
-    private let returned = Mutex<(@Sendable (MachineID) -> Void)?>(nil)
+    private let returned = CallbackSlot<@Sendable (MachineID) -> Void>()
 
     private let recallable = Mutex<[MachineID: Task<Void, any Error>]>([:])
 
@@ -20,7 +21,7 @@ final class DiskLoans: Sendable {
     init() {}
 
     /// Says whom to tell when a machine's disk is not lent any more: a start may wait for it.
-    func whenReturned(_ body: @escaping @Sendable (MachineID) -> Void) { returned.withLock { $0 = body } }
+    func whenReturned(_ body: @escaping @Sendable (MachineID) -> Void) { returned.set(body) }
 
     /// Whether a machine's disk is being copied.
     func isLent(_ id: MachineID) -> Bool { machines.withLock { $0[id] != nil } }
@@ -81,6 +82,6 @@ final class DiskLoans: Sendable {
             let left = (machines[id]?.readers ?? 0) - 1
             machines[id] = left > 0 ? Loan(readers: left) : nil
         }
-        returned.withLock { $0 }?(id)
+        returned.callback?(id)
     }
 }

@@ -1,17 +1,17 @@
 internal import CoveyAPI
+internal import CoveySystem
 internal import GRPCCore
-internal import Synchronization
 
 /// A gRPC transport whose calls come from this process, so that they pass the same interceptors as any other.
 final class DirectTransport: ServerTransport {
     typealias Bytes = [UInt8]
     private typealias Handler = @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void
 
-    private let handler = Mutex<Handler?>(nil)
+    private let handler = CallbackSlot<Handler>()
     private let (started, stopped) = (Latch(), Latch())
 
     func listen(streamHandler: @escaping @Sendable (RPCStream<Inbound, Outbound>, ServerContext) async -> Void) async {
-        handler.withLock { $0 = streamHandler }
+        handler.set(streamHandler)
         started.raise()
         await stopped.wait()
     }
@@ -21,7 +21,7 @@ final class DirectTransport: ServerTransport {
     func waitUntilStarted() async { await started.wait() }
 
     func handle(_ stream: RPCStream<Inbound, Outbound>, _ context: ServerContext) async {
-        await handler.withLock { $0 }?(stream, context)
+        await handler.callback?(stream, context)
     }
 }
 
