@@ -48,6 +48,24 @@ extension Rig {
         }
     }
 
+    @Test("a bridge outlasts its last VM, until it has been idle or the daemon stops", arguments: [false, true])
+    func idleBridge(stopsDaemon: Bool) async throws {
+        try await Rig.with { rig in
+            let time = ManualTime()
+            try rig.start(clock: time.node)
+            let (machine, created) = try await rig.create("web")
+            _ = try await rig.wait(created)
+            _ = try await rig.wait(
+                #require(try await rig.want(machine.metadata.id, .deleteMachine) { $0.deleting = true }))
+            #expect(rig.carried.interfaces.isEmpty && rig.carried.networks.map(\.name) == ["net"])
+            if stopsDaemon { await rig.kill() }
+            try await rig.eventually("the bridge is gone") {
+                time.clock.advance(by: .seconds(20))
+                return rig.carried == NetworkState()
+            }
+        }
+    }
+
     @Test("a machine's interfaces are carried from before its start until its run is gone, with its names")
     func life() async throws {
         try await Rig.with { rig in
@@ -66,7 +84,7 @@ extension Rig {
 
             try await rig.want(id, .stopMachine) { $0.wanted = .stopped }
             try await rig.wait(id, "stopped") { $0?.status.phase == .stopped }
-            #expect(rig.carried == NetworkState())
+            #expect(rig.carried.interfaces.isEmpty)
             #expect(rig.networks.state.withLock(\.names).interfaces.map(\.address) == [address], "a name stays")
 
             try await rig.want(id, .startMachine) {
@@ -77,7 +95,7 @@ extension Rig {
             #expect(rig.carried.interfaces.map(\.address) == [address])
             try await rig.want(id, .deleteMachine) { $0.deleting = true }
             try await rig.wait(id, "gone") { $0 == nil }
-            try await rig.carries("nothing") { $0 == NetworkState() }
+            try await rig.carries("no interface") { $0.interfaces.isEmpty }
             #expect(rig.networks.state.withLock(\.names).interfaces.isEmpty)
         }
     }
@@ -242,7 +260,7 @@ extension Rig {
             let error = try await rig.wait(other).status.error
             #expect(error?.code == .conflict && error?.message.contains("nginx (pid 7)") == true)
             try await rig.wait(second.metadata.id, "gone") { $0 == nil }
-            try await rig.carries("nothing") { $0 == NetworkState() }
+            try await rig.carries("no interface") { $0.interfaces.isEmpty }
             #expect(try await rig.leftovers().isEmpty)
         }
     }
@@ -265,7 +283,7 @@ extension Rig {
             let error = try await rig.wait(try #require(start)).status.error
             #expect(error?.message.contains("nginx (pid 7)") == true)
             try await rig.wait(id, "failed") { $0?.status.phase == .failed }
-            #expect(rig.carried == NetworkState() && rig.networks.state.withLock(\.taps).isEmpty)
+            #expect(rig.carried.interfaces.isEmpty && rig.networks.state.withLock(\.taps).isEmpty)
         }
     }
 
@@ -281,7 +299,7 @@ extension Rig {
             try await rig.wait(id, "gone") { $0 == nil }
             #expect(rig.networks.state.withLock(\.taps).count == 1)
             rig.networks.state.withLock { $0.failure = nil }
-            try await rig.carries("nothing") { $0 == NetworkState() }
+            try await rig.carries("no interface") { $0.interfaces.isEmpty }
             #expect(rig.networks.state.withLock(\.taps).isEmpty)
         }
     }
@@ -330,7 +348,7 @@ extension Rig {
             await rig.kill()
             try rig.start()
             for machine in machines { try await rig.wait(machine.metadata.id, "gone") { $0 == nil } }
-            try await rig.carries("nothing") { $0 == NetworkState() }
+            try await rig.carries("no interface") { $0.interfaces.isEmpty }
             #expect(try await rig.leftovers().isEmpty)
         }
     }

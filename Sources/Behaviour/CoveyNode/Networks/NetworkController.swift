@@ -27,6 +27,8 @@ actor NetworkController {
     private var carried: [MachineID: [HostedInterface]] = [:]
     /// Interfaces of every machine of this node: their names are answered also when they do not run.
     private var named: [MachineID: [HostedInterface]] = [:]
+    /// When a VM last left each network. The bridge stays for a while, because the next VM would wait for a new one.
+    private var lastUse: [NetworkID: Duration] = [:]
     private var dns = DNSRecords()
     /// The other nodes; nil outside a cluster.
     private var remote: RemoteNetworks?
@@ -89,7 +91,9 @@ actor NetworkController {
         }
         // The watch may not have reported a tenant that is new.
         policies.update(with: try await tenants.policies(of: machine.metadata.tenant))
-        let interfaces = interfaces(of: machine, owner: user)
+        let interfaces = machine.interfaces(owner: user)
+        // A new network may have the subnet of one whose deletion the watch has yet to report.
+        if !Set(interfaces.map(\.network)).isSubset(of: held?.networks.map(\.id) ?? []) { lastUse = [:] }
         carried[id] = interfaces
         updateDNS(of: id)
         if isIsolated { isolatedMachines.insert(id) } else { isolatedMachines.remove(id) }
@@ -130,7 +134,9 @@ actor NetworkController {
     /// Takes a machine's interfaces from the host; idempotent. A host that refuses keeps no machine from being removed:
     /// it is said on the node, and the next look takes away what is left.
     func release(_ id: MachineID) async {
-        carried[id] = nil
+        for interface in carried.removeValue(forKey: id) ?? [] {
+            lastUse[interface.network] = problems.isEmpty ? node.clock.uptime() : nil
+        }
         updateDNS(of: id)
         isolatedMachines.remove(id)
         denied[id] = nil
@@ -157,24 +163,13 @@ actor NetworkController {
     func figures(of id: MachineID) async throws -> InterfaceFigures? {
         guard let interfaces = carried[id] else { return nil }
         let all = try await host.figures()
-        return Self.sum(interfaces.compactMap { all[$0.key] })
+        return InterfaceFigures.sum(interfaces.compactMap { all[$0.key] })
     }
 
     /// The same for all VMs, with one request to the host.
     func figures() async throws -> [MachineID: InterfaceFigures] {
         let all = carried.isEmpty ? [:] : try await host.figures()
-        return carried.mapValues { Self.sum($0.compactMap { all[$0.key] }) }
-    }
-
-    private static func sum(_ interfaces: [InterfaceFigures]) -> InterfaceFigures {
-        interfaces.reduce(into: InterfaceFigures()) { sum, one in
-            sum.receivedBytes += one.receivedBytes
-            sum.receivedPackets += one.receivedPackets
-            sum.sentBytes += one.sentBytes
-            sum.sentPackets += one.sentPackets
-            sum.deniedPackets += one.deniedPackets
-            sum.forgedPackets += one.forgedPackets
-        }
+        return carried.mapValues { InterfaceFigures.sum($0.compactMap { all[$0.key] }) }
     }
 
     /// Waits until the firewall, ports and DNS reflect a generation of a VM or network. One that this node does not have
@@ -326,7 +321,11 @@ actor NetworkController {
     private func lookRegularly() async throws {
         await sayOnNode()
         while true {
-            try await node.clock.sleep(NetworkController.interval)
+            do { try await node.clock.sleep(Self.interval) } catch {
+                await removeIdleBridges()
+                throw error
+            }
+            lastUse = lastUse.filter { node.clock.uptime() - $0.value < Self.interval / 2 }
             guard !carried.isEmpty || clusterPorts != nil || held != state else { continue }
             held = nil
             changes += 1
@@ -336,10 +335,21 @@ actor NetworkController {
         }
     }
 
+    /// Runs when the daemon stops. After a failure or a crash, the next daemon removes them.
+    private func removeIdleBridges() async {
+        let before = state
+        lastUse = [:]
+        guard isSettled, state != before else { return }
+        held = nil
+        _ = await Task { [state, host] in
+            try await withDeadline(.seconds(5), "removing idle bridges") { try await host.apply(state) }
+        }.result
+    }
+
     // MARK: The host
 
     private var state: NetworkState {
-        let used = Set(carried.values.joined().map(\.network)).union(clusterPorts?.networks ?? [])
+        let used = Set(carried.values.joined().map(\.network)).union(clusterPorts?.networks ?? []).union(lastUse.keys)
         var state = NetworkState(
             networks: used.sorted().compactMap { networks[$0] }.map { HostedNetwork($0, policies[$0.metadata.tenant]) },
             interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
@@ -470,20 +480,6 @@ actor NetworkController {
         } else {
             owner = node.instance.user(slot: try await machines.writer(machine.metadata.id).uidSlot())
         }
-        return interfaces(of: machine, owner: owner)
-    }
-
-    private func interfaces(of machine: VirtualMachine, owner: UInt32) -> [HostedInterface] {
-        machine.spec.networks.enumerated().compactMap { index, attachment in
-            guard let network = attachment.networkID, let address = attachment.address, let mac = attachment.mac else {
-                return nil
-            }
-            return HostedInterface(
-                key: InterfaceKey(machine: machine.metadata.id, index: index), name: machine.metadata.name,
-                tenant: machine.metadata.tenant, network: network, mac: mac, address: address,
-                address6: attachment.address6, owner: owner, egress: machine.spec.egress,
-                ports: index == 0 ? machine.spec.ports : [], sends: machine.spec.networkLimit,
-                receives: machine.spec.networkLimit)
-        }
+        return machine.interfaces(owner: owner)
     }
 }

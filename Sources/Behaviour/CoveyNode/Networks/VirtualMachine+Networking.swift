@@ -24,3 +24,20 @@ extension MachineStatus {
         }
     }
 }
+
+extension VirtualMachine {
+    /// Its interfaces, with taps that belong to `owner`.
+    func interfaces(owner: UInt32) -> [HostedInterface] {
+        spec.networks.enumerated().compactMap { index, attachment in
+            guard let network = attachment.networkID, let address = attachment.address, let mac = attachment.mac else {
+                return nil
+            }
+            return HostedInterface(
+                key: InterfaceKey(machine: metadata.id, index: index), name: metadata.name,
+                tenant: metadata.tenant, network: network, mac: mac, address: address,
+                address6: attachment.address6, owner: owner, egress: spec.egress,
+                ports: index == 0 ? spec.ports : [], sends: spec.networkLimit,
+                receives: spec.networkLimit)
+        }
+    }
+}
