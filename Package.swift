@@ -11,10 +11,14 @@ let strict: [SwiftSetting] = [
     .treatWarning("DeprecatedDeclaration", as: .warning),
 ]
 
-// COVEY_COVERAGE instruments our own targets only. The static binaries write no profile: they lack the linker flag.
+// COVEY_COVERAGE instruments our own targets only.
 let measuresCoverage = Context.environment["COVEY_COVERAGE"] != nil
 let common = strict + (measuresCoverage ? [.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"])] : [])
 let writesProfile: [LinkerSetting] = measuresCoverage ? [.unsafeFlags(["-profile-generate"])] : []
+let counters: [Target.Dependency] = measuresCoverage ? ["CCounters"] : []
+let sendsCounters =
+    measuresCoverage
+    ? writesProfile + [.unsafeFlags(["-Xlinker", "--wrap=epoll_wait", "-Xlinker", "--wrap=reboot"])] : []
 
 // What nothing reaches is left out, and what is the same is there once: a guest's agent is in every initramfs.
 let staticExecutable: [LinkerSetting] = [
@@ -239,9 +243,11 @@ let executables: [Target] = [
         ],
         swiftSettings: common, linkerSettings: startsQuickly + writesProfile),
     .executableTarget(
-        name: "covey-guard", dependencies: ["CoveyGuard"], swiftSettings: common, linkerSettings: staticExecutable),
+        name: "covey-guard", dependencies: ["CoveyGuard"] + counters, swiftSettings: common,
+        linkerSettings: staticExecutable + sendsCounters),
     .executableTarget(
-        name: "covey-guest", dependencies: ["CoveyGuest"], swiftSettings: common, linkerSettings: staticExecutable),
+        name: "covey-guest", dependencies: ["CoveyGuest"] + counters, swiftSettings: common,
+        linkerSettings: staticExecutable + sendsCounters),
     // The conformance suite of root disks as a program, for machines whose kernel has what the host's lacks.
     .executableTarget(
         name: "covey-disk-check",
@@ -387,6 +393,9 @@ let layers: KeyValuePairs = [
 ]
 for (layer, members) in layers { for target in members { target.path = "Sources/\(layer)/\(target.name)" } }
 var targets = layers.flatMap(\.value) + suites + benchmarks
+if measuresCoverage {
+    targets.append(.target(name: "CCounters", path: "Tests/CCounters", cSettings: [.define("_GNU_SOURCE")]))
+}
 
 // COVEY_ONLY=A,B builds the named targets and what they stand on: most of the code builds in seconds
 // without the heavy packages.

@@ -1,0 +1,2 @@
+// Must equal COUNTERS in scripts/coverage.
+#define COUNTERS_DIRECTORY "/tmp/cvy-counters"
