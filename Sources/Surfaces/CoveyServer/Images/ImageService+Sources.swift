@@ -26,10 +26,7 @@ extension ImageService {
         try await check(name: header.name, labels: header.labels, tenant, requestID: header.requestID)
         let node = context.settings.node
         let gateway = context.gateway
-        let token = try await context.bounded("opening a file on the node") { gateway in
-            try await gateway.openSpool(on: node, name: file)
-        }
-        do {
+        return try await context.withSpool(file, isKept: true) { token in
             var budget = try await UploadBudget(tenant, context)
             while let message = try await reader.next() {
                 switch message.request {
@@ -42,15 +39,6 @@ extension ImageService {
             return try await create(
                 header.name, .upload(name: token.name, token: token.token, choices: choices), tenant,
                 labels: header.labels, requestID: header.requestID)
-        } catch {
-            do {
-                try await context.bounded("removing a file on the node") { gateway in
-                    try await gateway.discardSpool(on: node, token)
-                }
-            } catch let second {
-                throw CoveyError.wrapping(error).with(context: CoveyError.wrapping(second).message)
-            }
-            throw error
         }
     }
 

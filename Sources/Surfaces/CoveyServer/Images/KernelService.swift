@@ -133,10 +133,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
     ) async throws -> Covey_V1_KernelMutation {
         let node = context.settings.node
         let gateway = context.gateway
-        let token = try await context.bounded("opening a file on the node") { gateway in
-            try await gateway.openSpool(on: node, name: file)
-        }
-        do {
+        return try await context.withSpool(file, isKept: true) { token in
             var budget = try await UploadBudget(try Tenant(named: header.tenant), context)
             while let message = try await reader.next() {
                 switch message.request {
@@ -148,15 +145,6 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
             }
             try await gateway.finishSpool(on: node, token)
             return try await create(header, name: name, source: token.description)
-        } catch {
-            do {
-                try await context.bounded("removing a file on the node") { gateway in
-                    try await gateway.discardSpool(on: node, token)
-                }
-            } catch let second {
-                throw CoveyError.wrapping(error).with(context: CoveyError.wrapping(second).message)
-            }
-            throw error
         }
     }
 

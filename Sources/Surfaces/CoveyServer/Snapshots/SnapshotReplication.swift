@@ -95,7 +95,9 @@ struct SnapshotReplication: Sendable {
 
 extension ServiceContext {
     /// Gives `body` a file on this node to receive an upload in, and removes it, also for a caller who has left.
-    func withSpool<T>(_ name: String, _ body: (SpoolToken) async throws -> T) async throws -> T {
+    ///
+    /// - Parameter isKept: Whether it stays if `body` succeeds.
+    func withSpool<T>(_ name: String, isKept: Bool = false, _ body: (SpoolToken) async throws -> T) async throws -> T {
         let node = settings.node
         let spool = try await bounded("opening a file on the node") { try await $0.openSpool(on: node, name: name) }
         func discard() async throws {
@@ -110,7 +112,7 @@ extension ServiceContext {
             }
             throw error
         }
-        try await discard()
+        if !isKept { try await discard() }
         return result
     }
 }

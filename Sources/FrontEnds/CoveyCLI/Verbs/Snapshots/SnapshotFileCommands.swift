@@ -26,57 +26,8 @@ struct SnapshotExportCommand: Verb {
     var file: String
 
     func perform() async throws -> Int32 {
-        if file == "-" {
-            guard !Standard.isTerminal(STDOUT_FILENO) else {
-                throw ValidationError("cannot write a snapshot to a terminal: specify a file, or redirect the output")
-            }
-            let streams = try StandardStreams()
-            try await global.connect { client in
-                try await client.snapshots.export(snapshot) { try await streams.write(STDOUT_FILENO, $0) }
-            }
-            return 0
-        }
-        guard replace || !fileExists(file) else { throw taken }
-        // Under another name until it is whole.
-        let partial = "\(file).partial"
-        try removeFile(partial)
-        let target = try openFile(partial, [.writeOnly, .create, .exclusive], mode: 0o600)
-        let raw = target.raw
-        do {
-            try await global.connect { client in
-                try await client.snapshots.export(snapshot) { [file] in try await Self.write($0, to: raw, of: file) }
-            }
-            try check("fsync", partial) { fsync(raw) }
-            try publish(partial)
-            try syncFolder(parentFolder(file))
-        } catch {
-            try removeFile(partial)
-            throw error
-        }
-        try global.printed.object(["file": file], name: file)
-        return 0
-    }
-
-    private var taken: CoveyError {
-        CoveyError(.conflict, "\(file) already exists", remedy: "choose another file, or use --replace")
-    }
-
-    /// Gives the whole file its name, which somebody else may have taken meanwhile.
-    private func publish(_ partial: String) throws {
-        if !replace {
-            if link(partial, file) == 0 { return try removeFile(partial) }
-            if errno == EEXIST { throw taken }
-            // Not every file system gives a file two names.
-        }
-        try check("rename", file) { rename(partial, file) }
-    }
-
-    private static func write(_ bytes: [UInt8], to descriptor: Int32, of file: String) async throws {
-        do {
-            try await BlockingPool("covey-file").run { () throws in try writeAll(descriptor, bytes) }
-        } catch let error as SystemError where error.isErrno(ENOSPC) || error.isErrno(EDQUOT) {
-            throw CoveyError(
-                .exhausted, "no space left for \(file)", remedy: "free up space, or write to another file system")
+        try await Download(what: "a snapshot", file: file, replace: replace).run(global) {
+            try await $0.snapshots.export(snapshot, output: $1)
         }
     }
 }

@@ -1,8 +1,5 @@
 internal import ArgumentParser
 internal import CoveyClient
-internal import CoveyModel
-internal import CoveySystem
-internal import Glibc
 
 /// `covey system backup`.
 struct SystemBackupCommand: Verb {
@@ -21,34 +18,6 @@ struct SystemBackupCommand: Verb {
     var file: String
 
     func perform() async throws -> Int32 {
-        if file == "-" {
-            guard !Standard.isTerminal(STDOUT_FILENO) else {
-                throw ValidationError("cannot write a backup to a terminal: specify a file, or redirect the output")
-            }
-            try await global.connect { client in
-                try await client.system.backup { try await Self.write($0, STDOUT_FILENO) }
-            }
-            return 0
-        }
-        // Under another name until it is whole.
-        let partial = "\(file).partial"
-        try removeFile(partial)
-        let target = try openFile(partial, [.writeOnly, .create, .exclusive], mode: 0o600)
-        let raw = target.raw
-        do {
-            try await global.connect { client in try await client.system.backup { try await Self.write($0, raw) } }
-            try check("fsync", partial) { fsync(raw) }
-            try check("rename", file) { rename(partial, file) }
-            try syncFolder(parentFolder(file))
-        } catch {
-            try removeFile(partial)
-            throw error
-        }
-        try global.printed.object(["file": file], name: file)
-        return 0
-    }
-
-    private static func write(_ bytes: [UInt8], _ descriptor: Int32) async throws {
-        try await BlockingPool("covey-file").run { () throws in try writeAll(descriptor, bytes) }
+        try await Download(what: "a backup", file: file).run(global) { try await $0.system.backup($1) }
     }
 }
