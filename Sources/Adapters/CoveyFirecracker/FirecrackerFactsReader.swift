@@ -127,13 +127,8 @@ package struct FirecrackerFactsReader: Sendable {
     }
 
     private func end(_ name: String) async throws {
-        try await withDeadline(.seconds(10), "waiting for \(name) to exit") { [supervisor] in
-            do {
-                try await supervisor.kill(name)
-                _ = try await supervisor.waitForExit(name)
-            } catch let error as CoveyError where error.code == .notFound { return }
-            try await supervisor.forget(name)
-        }
+        try await VMMProcesses(supervisor, reactor: reactor, pool: pool, limits: (.seconds(10), .seconds(10))).remove(
+            name)
     }
 }
 

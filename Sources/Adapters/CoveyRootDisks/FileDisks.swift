@@ -42,17 +42,7 @@ package struct FileDisks: RootDiskStore {
         let (from, file) = (FileDisks.file(source), FileDisks.file(path))
         try await pool.copying { given in
             guard try FileDisks.present(from, over: image) != nil else { return }
-            let temporary = FileDisks.temporary(file)
-            do {
-                try FileCopy.copy(from, to: temporary) { given.isRaised }
-                try OriginNote(of: file).write(image)
-                try check("rename", file) { rename(temporary, file) }
-                try syncFolder(parentFolder(file))
-            } catch {
-                try removeFile(temporary)
-                if !fileExists(file) { try OriginNote(of: file).remove() }
-                throw error
-            }
+            try FileDisks.publish(file, over: image) { try FileCopy.copy(from, to: $0) { given.isRaised } }
         }
     }
 
@@ -84,10 +74,16 @@ package struct FileDisks: RootDiskStore {
     }
 
     private func make(_ file: String, over image: StoredImage, size: Int64, _ given: Flag) throws {
-        let temporary = FileDisks.temporary(file)
-        do {
+        try FileDisks.publish(file, over: image) { temporary in
             try FileCopy.copy(image.path, to: temporary, manner) { given.isRaised }
             try check("truncate", temporary) { truncate(temporary, off_t(size)) }
+        }
+    }
+
+    private static func publish(_ file: String, over image: StoredImage, fill: (String) throws -> Void) throws {
+        let temporary = FileDisks.temporary(file)
+        do {
+            try fill(temporary)
             try OriginNote(of: file).write(image)
             try check("rename", file) { rename(temporary, file) }
             try syncFolder(parentFolder(file))

@@ -27,11 +27,7 @@ struct HostReader: Sendable {
         let label = host.prefix { $0 != "." }.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "-" }
         let trimmed = String(label.drop { $0 == "-" }.prefix(63))
         name = trimmed.isEmpty || trimmed.last == "-" ? "node" : trimmed
-        var names = utsname()
-        uname(&names)
-        let machine = withUnsafeBytes(of: &names.machine) { bytes in
-            String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-        }
+        let machine = hostMachine
         guard let architecture = Architecture(rawValue: machine) else {
             throw CoveyError(.unsupported, "this host is \(machine); Covey runs on x86_64")
         }
