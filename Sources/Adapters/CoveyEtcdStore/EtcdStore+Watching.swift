@@ -59,7 +59,6 @@ actor EtcdWatch {
     private var waiting: ArraySlice<WatchBatch> = []
     private var session: (stream: WatchSession, index: Int)?
     private let relistAt: Duration?
-    private var hasBegun = false
 
     init(_ store: EtcdStore, _ prefix: StoreKey, from revision: Revision) {
         self.store = store

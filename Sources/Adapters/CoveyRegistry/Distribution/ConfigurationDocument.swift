@@ -43,7 +43,6 @@ struct ConfigurationDocument: Decodable, Hashable, Sendable {
     var rootfs: Root
     var history: [Step]?
 
-    private static let longestText = 32 << 10
     private static let mostSteps = 2000
 
     /// Reads a configuration for a platform and so many layers.
