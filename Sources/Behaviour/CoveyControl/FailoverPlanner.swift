@@ -51,6 +51,9 @@ package struct FailoverPlanner: Sendable {
     }
 
     private var firstSeen: [Sighting: Duration] = [:]
+    private var marked: Set<NodeID> = []
+    /// When each node that is still silent was first seen without its mark.
+    private var returnedAt: [NodeID: Duration] = [:]
     private var brakingSince: Duration?
     private var brakeEnded: Duration?
     private var lastFence: Duration?
@@ -64,6 +67,8 @@ package struct FailoverPlanner: Sendable {
         let isMassFailure = silent >= 3 && silent * 2 > nodes
         if brakingSince != nil, !isMassFailure { brakeEnded = now }
         brakingSince = isMassFailure ? brakingSince ?? now : nil
+        returnedAt = suspects.reduce(into: [:]) { $0[$1.node] = marked.contains($1.node) ? now : returnedAt[$1.node] }
+        marked = Set(suspects.filter { $0.mark != nil }.map(\.node))
         for suspect in suspects {
             func since(_ revision: Int64) -> Duration {
                 let sighting = Sighting(node: suspect.node, revision: revision)
@@ -84,6 +89,9 @@ package struct FailoverPlanner: Sendable {
             if let mark = suspect.mark {
                 let dead = max(since(mark.revision) + terms.timeout * Self.drift, holdEnd) + Self.killLimit * Self.drift
                 if mayAct, plan.hasPassed(dead, at: now) { plan.evacuate.append(suspect.node) }
+            } else if let returned = returnedAt[suspect.node], !plan.hasPassed(returned + terms.timeout, at: now) {
+                // A daemon that returns deletes its mark before it has a presence lease.
+                continue
             } else if mayAct, plan.hasPassed(max(holdEnd, lastFence.map { $0 + Self.spacing } ?? now), at: now) {
                 (plan.fence, lastFence) = (suspect.node, now)
             }

@@ -1,3 +1,4 @@
+import CoveyControl
 import CoveyModel
 import CoveyRepositories
 import Testing
@@ -31,10 +32,23 @@ import Testing
                 cluster[2].cut(for: .seconds(seconds))
                 await cluster.wait(seconds: seconds + 6)
                 #expect(cluster.hosts(of: ha).count == 1, "after a cut of \(seconds) s")
+                #expect(cluster.fencings.count <= 1, "fenced again after a cut of \(seconds) s")
                 histories.value.insert(cluster.history(of: ha))
             }
         }
         #expect(histories.value == [[2], [2, 2], [2, 1]])
+    }
+
+    @Test("a node that has deleted its mark is fenced again only if it stays silent for its timeout")
+    func returning() {
+        var planner = FailoverPlanner()
+        func fences(at second: Int, isMarked: Bool = false) -> Bool {
+            let terms = FenceTerms(timeout: .seconds(11), hold: .zero)
+            let suspect = FailoverPlanner.Suspect(nodeID(2), terms: (terms, 1), mark: isMarked ? (2, false) : nil)
+            return planner.plan([suspect], silent: 1, of: 3, at: .seconds(second)).fence != nil
+        }
+        let seen = [fences(at: 0), fences(at: 1, isMarked: true), fences(at: 8), fences(at: 18), fences(at: 19)]
+        #expect(seen == [true, false, false, false, true])
     }
 
     @Test("the guard kills an HA VM in time while the daemon is frozen")
