@@ -96,15 +96,7 @@ package struct CloudHypervisorDriver: VMMDriver {
 
 extension CloudHypervisorDriver: RecollectingVMMDriver {
     package func lastEvents(_ handle: MachineHandle) async throws -> [VMMEvent] {
-        let found = try await processes.find(handle.processName)
-        let process = found?.identity == handle.process ? found : nil
-        let status: ProcessExit?
-        switch process?.end {
-        case .known(let exit): status = exit
-        case .unknown: status = nil
-        case nil where process != nil: throw CoveyError(.conflict, "\(handle.processName) is still running")
-        case nil: status = nil
-        }
+        let status = try await processes.exit(of: handle)
         return EventReading.last(EventLog.names(in: try await log(handle)), status)
     }
 }

@@ -22,19 +22,8 @@ package struct DNSName: Hashable, Sendable, CustomStringConvertible {
     /// Reads `a.b.c`, with or without a final dot; an empty text and `.` are the root. Nil for labels that are empty or
     /// longer than 63 bytes, and for more than 255 bytes together. Bytes are taken as they are: no escapes.
     package init?(_ text: some StringProtocol) {
-        var wire: [UInt8] = []
-        var rest = Substring(text)
-        if rest.hasSuffix(".") { rest = rest.dropLast() }
-        if !rest.isEmpty {
-            for label in rest.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false) {
-                guard (1...63).contains(label.count) else { return nil }
-                wire.append(UInt8(label.count))
-                wire += label
-            }
-        }
-        wire.append(0)
-        guard wire.count <= Self.longest else { return nil }
-        self.init(checked: wire)
+        let bytes = Array(text.utf8.dropLast(text.hasSuffix(".") ? 1 : 0))
+        self.init(labels: bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: bytes.isEmpty))
     }
 
     /// A name of labels; nil as in ``init(_:)-(StringProtocol)``.

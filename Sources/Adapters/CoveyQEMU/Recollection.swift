@@ -28,16 +28,7 @@ enum Recollection {
 
 extension QEMUDriver: RecollectingVMMDriver {
     package func lastEvents(_ handle: MachineHandle) async throws -> [VMMEvent] {
-        let found = try await processes.find(handle.processName)
-        let process = found?.identity == handle.process ? found : nil
-        let status: ProcessExit?
-        switch process?.end {
-        case .known(let exit): status = exit
-        case .unknown: status = nil
-        case nil where process != nil:
-            throw CoveyError(.conflict, "\(handle.processName) is still running")
-        case nil: status = nil
-        }
+        let status = try await processes.exit(of: handle)
         let path = Self.errorLog(handle)
         let log = try await pool.run { () -> [UInt8] in
             do throws(SystemError) { return try readFile(path, limit: 1 << 20) } catch {

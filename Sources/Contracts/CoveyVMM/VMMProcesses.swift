@@ -23,6 +23,13 @@ package struct VMMProcesses: Sendable {
         }
     }
 
+    /// How a handle's process has ended; nil if that is unknown. Errors: ``ErrorCode/conflict`` if it still runs.
+    package func exit(of handle: MachineHandle) async throws -> ProcessExit? {
+        guard let process = try await find(handle.processName), process.identity == handle.process else { return nil }
+        guard let end = process.end else { throw CoveyError(.conflict, "\(handle.processName) is still running") }
+        return if case .known(let exit) = end { exit } else { nil }
+    }
+
     /// Kills a handle's process, also if the supervisor does not know it. Errors: ``ErrorCode/conflict`` if another has its name.
     package func remove(_ handle: MachineHandle) async throws {
         guard let process = try await find(handle.processName) else {

@@ -100,11 +100,7 @@ extension VirtualMachineService {
     /// The size of the image below a disk that is to grow.
     private func imageSize(_ machine: VirtualMachine, for change: MachineChange) async throws -> ByteCount? {
         guard change.disk != nil, let id = machine.spec.imageID else { return nil }
-        do {
-            return try await context.repositories.images.get(id).status.size
-        } catch let error as CoveyError where error.code == .notFound {
-            return nil
-        }
+        return try await ifFound { try await context.repositories.images.get(id) }?.status.size
     }
 
     private func mutation(_ machine: VirtualMachine, _ plan: MachineChangePlan) -> Covey_V1_VirtualMachineMutation {

@@ -107,10 +107,6 @@ struct ForkCopies: Sendable {
 
     private func reason(_ copy: Copy) async throws -> CoveyError? {
         guard let operation = copy.operation else { return nil }
-        do {
-            return try await vm.store.operations.get(operation).status.error
-        } catch let error as CoveyError where error.code == .notFound {
-            return nil
-        }
+        return try await ifFound { try await vm.store.operations.get(operation) }?.status.error
     }
 }
