@@ -58,7 +58,7 @@ package struct StreamClient: ServiceClient {
                 try await rpc.unpack(options: streamOptions) { writer in
                     try await feed.run {
                         try await writer.write(first)
-                        while let bytes = try await input() {
+                        while let bytes = try await feed.read(input) {
                             try await writer.write(.with { $0.data = .init(bytes) })
                         }
                     }
@@ -90,7 +90,7 @@ package struct StreamClient: ServiceClient {
                 try await rpc.dial(options: streamOptions) { writer in
                     try await feed.run {
                         try await writer.write(first)
-                        while let bytes = try await input() {
+                        while let bytes = try await feed.read(input) {
                             try await writer.write(.with { $0.data = .init(bytes) })
                         }
                     }
@@ -197,7 +197,16 @@ private final class Feed: Sendable {
     /// The call is over: nothing more is sent.
     func end() { finish.finish() }
 
-    /// Sends by `body`. What ends with the call is told by its response; what the caller's own side throws is kept.
+    /// Reads the caller's input, and keeps its error for ``telling(_:)``.
+    func read(_ input: () async throws -> [UInt8]?) async throws -> [UInt8]? {
+        do { return try await input() } catch let error where !Task.isCancelled && !(error is CancellationError) {
+            let known = CoveyError.wrapping(error)
+            failure.withLock { $0 = known }
+            throw known
+        }
+    }
+
+    /// Sends by `body`. A write that fails has met the end of the call, which the response explains.
     func run(_ body: @escaping @Sendable () async throws -> Void) async throws {
         let over = over
         try await withThrowingTaskGroup(of: Void.self) { group in
@@ -209,10 +218,6 @@ private final class Feed: Sendable {
                 // The response says how the call ended.
             } catch is CancellationError {
                 // The same: whoever cancelled knows.
-            } catch {
-                let known = CoveyError.wrapping(error)
-                failure.withLock { $0 = known }
-                throw error
             }
             group.cancelAll()
         }
