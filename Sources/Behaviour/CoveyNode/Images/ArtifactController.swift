@@ -71,6 +71,8 @@ final class ArtifactController: Sendable {
         let id = operation.spec.targetID
         do {
             switch try await artifact(operation) {
+            // A build began and failed during the read. It settles with its error once the name is free again.
+            case nil where isBuilding(id), (.failed, _)? where isBuilding(id): break
             case nil:
                 await settle(id, [operation.spec.kind], operation.spec.kind.removes ? .succeeded : .cancelled, nil)
             case (.ready, _)?:
