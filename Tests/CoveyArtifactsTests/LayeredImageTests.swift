@@ -41,6 +41,10 @@ private final class MadeUpLayers: LayeredImages {
         archive path: String, name: String, into folder: String, progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage? { nil }
 
+    func take(layer path: String, configuration: String, into folder: String, progress: @escaping ProgressHandler)
+        async throws -> UnpackedImage
+    { throw CoveyError(.unsupported, "not used") }
+
     func export(
         _ origin: ImageOrigin, output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {}

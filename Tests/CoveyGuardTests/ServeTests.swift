@@ -126,7 +126,7 @@ import Testing
             #expect(
                 missing?.code == .notFound
                     && missing?.message == "the directory \(fixture.folder)/missing does not exist")
-            #expect(await error("\(shared)/own")?.code == .invalid)
+            #expect(await error("/dev/null")?.code == .invalid)
             for closed in ["\(fixture.folder)/closed", "\(fixture.folder)/closed/inner", "\(shared)/link"] {
                 let denied = await error(closed)
                 #expect(denied?.code == .denied, "\(closed)")

@@ -16,7 +16,7 @@ enum MethodCoverage {
             "they only read",
             """
             VirtualMachines/Logs Streams/Pack Registries/Export Registries/CheckLogin Snapshots/Export Tasks/Logs
-            Tasks/Download System/RecentLog
+            Tasks/Download System/RecentLog Registries/Push
             """
         ),
         (
@@ -25,7 +25,7 @@ enum MethodCoverage {
         ),
         (
             "they name or delete data by rules that the ledger of unique names cannot follow",
-            "VirtualMachines/Rename Images/Tag Images/Prune Snapshots/Schedule Operations/Cancel"
+            "VirtualMachines/Rename Images/Tag Images/Rename Images/Prune Snapshots/Schedule Operations/Cancel"
         ),
         (
             "the disks of tasks and pools are disposable; ClusterSimulationTests runs tasks under faults",

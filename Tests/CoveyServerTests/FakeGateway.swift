@@ -209,8 +209,13 @@ final class FakeGateway: NodeGateway {
         state.withLock { $0.kept[token] = credentials }
     }
 
+    func push(on node: NodeID, _ origin: ImageOrigin, to target: RegistryPull, _ credentials: RegistryCredentials?)
+        async throws
+    {}
+
     func export(
-        on node: NodeID, _ origin: ImageOrigin, output: @escaping @Sendable ([UInt8]) async throws -> Void
+        on node: NodeID, _ origin: ImageOrigin, blob: ContentDigest?,
+        output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
         try await output(Array("an archive of ".utf8))
         try await output(Array(origin.reference.utf8))

@@ -92,7 +92,7 @@ extension TestServer {
     @Test("a copy is called as is wanted, and several are numbered; a name that is taken is refused, and which")
     func names() async throws {
         try await TestServer.withNode { test in
-            let long = String(repeating: "w", count: 62)
+            let long = String(repeating: "w", count: 127)
             for name in ["a", "b", "c", long] { try await test.addRunning(name) }
             try await test.addRunning("shop-2")
             try await test.call { client in
@@ -106,8 +106,8 @@ extension TestServer {
                     #expect(taken?.remedy?.contains("covey vm rm \(which)") == true)
                 }
                 for (vm, count, name) in [
-                    ("a", 1, "No"), ("a", 2, String(repeating: "x", count: 62)), (long, nil, nil),
-                    ("a", 1, String(repeating: "x", count: 64)), ("a", 0, nil), ("a", -1, nil), ("a", 1001, nil),
+                    ("a", 1, "no!"), ("a", 2, String(repeating: "x", count: 127)), (long, nil, nil),
+                    ("a", 1, String(repeating: "x", count: 129)), ("a", 0, nil), ("a", -1, nil), ("a", 1001, nil),
                 ] as [(String, Int?, String?)] {
                     let wrong = await failure { try await client.machines.fork(vm, count: count, as: name) }
                     #expect(wrong?.code == .invalid && wrong?.remedy != nil, "\(vm) \(count ?? 0) \(name ?? "-")")

@@ -117,7 +117,7 @@ private func change(_ body: (inout MachineChange) -> Void) -> MachineChange {
             #expect(refused?.code == .conflict && refused?.remedy?.contains("covey vm stop web") == true)
             try await test.repositories.machines.updateStatus(made.metadata.id) { $0.phase = .stopped }
             #expect((await failure { try await client.machines.clone("web", as: "web") })?.code == .conflict)
-            #expect((await failure { try await client.machines.clone("web", as: "No") })?.code == .invalid)
+            #expect((await failure { try await client.machines.clone("web", as: "no!") })?.code == .invalid)
             #expect((await failure { try await client.machines.clone("nobody", as: "shop") })?.code == .notFound)
             let cloned = try await client.machines.clone("web", as: "shop", requestID: "r")
             #expect(cloned.mutation.operation?.spec.kind == .cloneMachine)

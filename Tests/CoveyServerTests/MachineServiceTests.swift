@@ -81,7 +81,7 @@ import Testing
     @Test(
         "a request that can never work is refused and leaves nothing",
         arguments: [
-            { @Sendable (r: inout MachineRequest) in r.name = "Not_A_Label" },
+            { @Sendable (r: inout MachineRequest) in r.name = "not a name" },
             { @Sendable (r: inout MachineRequest) in r.cpus = 0 },
             { @Sendable (r: inout MachineRequest) in r.cpus = 5 },
             { @Sendable (r: inout MachineRequest) in r.memory = .mebibytes(63) },
@@ -240,7 +240,7 @@ import Testing
                 #expect(again?.code == .notFound && again?.remedy != nil)
                 let taken = await failure { try await client.machines.rename("shop", to: "db") }
                 #expect(taken?.code == .conflict && taken?.message == "vm db already exists")
-                for name in ["", "Shop", "a.b", "-a"] {
+                for name in ["", "_shop", "a/b", "-a"] {
                     #expect((await failure { try await client.machines.rename("shop", to: name) })?.code == .invalid)
                 }
                 #expect((await failure { try await client.machines.rename("", to: "x") })?.code == .invalid)

@@ -20,7 +20,7 @@ extension TestServer {
     }
 
     /// A server with an image and a kernel on a node that can carry networks.
-    fileprivate static func withNetworks(
+    static func withNetworks(
         hasIPv6: Bool = false, _ body: @escaping @Sendable (TestServer, CoveyClient) async throws -> Void
     ) async throws {
         try await TestServer.with { test in
@@ -89,7 +89,7 @@ private func machine(
             for error in [
                 await code("10.0.0.0/8"), await code("10.0.0.0/31"), await code("127.0.0.0/24"),
                 await code("fd00::/64"),
-                await code("10.0.0.0/24", mtu: 100), await code("10.0.0.0/24", name: "Bad_"),
+                await code("10.0.0.0/24", mtu: 100), await code("10.0.0.0/24", name: "_bad"),
                 await code("10.0.0.0/24", name: "none"),
             ] { #expect(error?.code == .invalid && error?.remedy != nil, "\(error?.message ?? "")") }
             #expect(await code("10.0.0.0/24", six: .auto)?.code == .unsupported)

@@ -112,7 +112,7 @@ struct TestServer: Sendable {
     func addMachine(_ name: String, phase: MachinePhase = .running) async throws -> VirtualMachine {
         let machine = try await repositories.machines.create(
             .standard, name: name, labels: ["tier": "web"], spec: MachineSpec(image: "busybox"), node: node,
-            requestID: "vm-\(name)"
+            requestID: "vm-\(name.prefix(64))"
         ).machine
         return try await repositories.machines.updateStatus(machine.metadata.id) { $0.phase = phase }
     }

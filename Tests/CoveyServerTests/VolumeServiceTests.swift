@@ -8,7 +8,7 @@ import Testing
 extension TestServer {
     /// A volume that can be used.
     @discardableResult
-    fileprivate func addVolume(_ name: String = "data", format: VolumeFormat = .ext4) async throws -> Volume {
+    func addVolume(_ name: String = "data", format: VolumeFormat = .ext4) async throws -> Volume {
         let volume = try await repositories.volumes.create(
             .standard, name: name, spec: VolumeSpec(size: .gibibytes(1), format: format), node: node,
             requestID: "volume-\(name)"
@@ -46,7 +46,7 @@ extension TestServer {
 
     @Test(
         "a size or a name that cannot be is invalid, with what would do",
-        arguments: [("data", 0), ("data", -5), ("data", 1 << 20), ("data", .max), ("Data_1", 1 << 30), ("", 1 << 30)]
+        arguments: [("data", 0), ("data", -5), ("data", 1 << 20), ("data", .max), ("data/1", 1 << 30), ("", 1 << 30)]
             as [(String, Int64)])
     func bad(_ name: String, _ size: Int64) async throws {
         try await TestServer.with { test in
@@ -178,7 +178,7 @@ extension TestServer {
                 #expect(copy.subject.spec.source == volume.metadata.id && copy.subject.spec.format == .raw)
                 #expect((await failure { try await client.volumes.delete("data") })?.code == .conflict)
                 #expect((await failure { try await client.volumes.snapshot("copy", as: "third") })?.code == .conflict)
-                #expect((await failure { try await client.volumes.snapshot("data", as: "No") })?.code == .invalid)
+                #expect((await failure { try await client.volumes.snapshot("data", as: "no!") })?.code == .invalid)
                 #expect((await failure { try await client.volumes.snapshot("data", as: "copy") })?.code == .conflict)
             }
         }

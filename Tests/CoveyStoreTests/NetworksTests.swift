@@ -66,7 +66,7 @@ struct NetworksTests {
             _ = try await fixture.networks.create(.standard, NetworkRequest(name: "web"), requestID: "other")
         }
         #expect(named?.code == .conflict && named?.message.contains("network web already exists") == true)
-        for name in ["none", "No", ""] {
+        for name in ["none", "no!", ""] {
             let bad = try await refusal {
                 _ = try await fixture.networks.create(.standard, NetworkRequest(name: name), requestID: "x")
             }

@@ -58,7 +58,7 @@ struct RenamingTests {
         let machine = try await fixture.create("web")
         _ = try await fixture.create("db")
         let revision = try await fixture.store.currentRevision()
-        for name in ["", "Web", "a_b", "a.b", "-a", "a-", String(repeating: "a", count: 64)] {
+        for name in ["", "wéb", "a b", "a/b", "-a", "..", String(repeating: "a", count: 129)] {
             #expect(await code { try await fixture.rename("web", name) } == .invalid, "\(name)")
         }
         let taken = await #expect(throws: CoveyError.self) { try await fixture.rename("web", "db") }

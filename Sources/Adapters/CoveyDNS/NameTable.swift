@@ -53,6 +53,9 @@ package struct NameTable: Sendable {
     private let networks: [NetworkID: HostedNetwork]
     /// Interfaces by tenant and machine's name.
     private var machines: [String: [String: [Entry]]] = [:]
+    private var byAlias: [String: [Entry]] = [:]
+    /// The networks of each VM, which asks about all of them through its first.
+    private var memberships: [MachineID: Set<NetworkID>] = [:]
     private var byAddress: [IPAddress: [Entry]] = [:]
     private var byInterface: [InterfaceKey: (tenant: String, egress: EgressPolicy)] = [:]
     /// Who sends from an address, within a network.
@@ -71,12 +74,15 @@ package struct NameTable: Sendable {
                 entries?.removeAll { $0.key == interface.key }
                 if entries?.isEmpty == true { entries = nil }
             }
-            remove(from: &machines[interface.tenant, default: [:]][interface.name])
+            remove(from: &machines[interface.tenant, default: [:]][interface.name.lowercased()])
             for address in interface.addresses + [.v6(.linkLocal(interface.mac))] {
                 remove(from: &byAddress[address])
                 if sources[interface.network]?[address] == interface.key { sources[interface.network]?[address] = nil }
             }
             byInterface[interface.key] = nil
+            for alias in interface.dnsAliases { remove(from: &byAlias[alias]) }
+            memberships[interface.key.machine]?.remove(interface.network)
+            if memberships[interface.key.machine] == [] { memberships[interface.key.machine] = nil }
         }
         for interface in new.sorted(by: { $0.key < $1.key }) {
             guard let network = networks[interface.network] else { continue }
@@ -84,7 +90,9 @@ package struct NameTable: Sendable {
             let entry = Entry(
                 name: interface.name, tenant: interface.tenant, key: interface.key, network: interface.network,
                 addresses: addresses)
-            machines[interface.tenant, default: [:]][interface.name, default: []].append(entry)
+            machines[interface.tenant, default: [:]][interface.name.lowercased(), default: []].append(entry)
+            for alias in interface.dnsAliases { byAlias[alias, default: []].append(entry) }
+            memberships[interface.key.machine, default: []].insert(interface.network)
             for address in addresses {
                 byAddress[address, default: []].append(entry)
                 sources[interface.network, default: [:]][address] = interface.key
@@ -113,6 +121,7 @@ package struct NameTable: Sendable {
 
     /// Answers a question of the internet's class.
     package func answer(_ question: DNSQuestion, _ asker: Asker) -> NameAnswer {
+        if let addresses = aliased(question.name, asker) { return records(question, addresses) }
         if question.name.isWithin(Self.domain) { return forward(question, asker) }
         if let address = ReverseName.address(question.name) { return reverse(question, address, asker) }
         return .foreign
@@ -125,6 +134,21 @@ package struct NameTable: Sendable {
             server: server, mailbox: DNSName("nobody.invalid") ?? .root, times: [1, 3600, 600, 86400],
             minimum: Self.timeToLive)
         return DNSRecord(Self.domain, .soa, timeToLive: Self.timeToLive, .authority(authority))
+    }
+
+    /// The addresses of an alias, with or without our domain, on the asker's networks.
+    private func aliased(_ name: DNSName, _ asker: Asker) -> [IPAddress]? {
+        guard !byAlias.isEmpty else { return nil }
+        let labels = name.labels.dropLast(name.isWithin(Self.domain) ? 1 : 0)
+        let entries =
+            byAlias[String(decoding: Array(labels.joined(separator: [UInt8(ascii: ".")])), as: UTF8.self)] ?? []
+        let near = entries.filter { $0.network == asker.network }
+        let seen = near.isEmpty ? entries.filter { isMember(asker, of: $0.network) } : near
+        return seen.isEmpty ? nil : seen.flatMap(\.addresses)
+    }
+
+    private func isMember(_ asker: Asker, of network: NetworkID) -> Bool {
+        if case .interface(let key, _) = asker { memberships[key.machine]?.contains(network) == true } else { false }
     }
 
     private func forward(_ question: DNSQuestion, _ asker: Asker) -> NameAnswer {
@@ -173,7 +197,7 @@ package struct NameTable: Sendable {
 
     private func sees(_ asker: Asker, _ network: NetworkID) -> Bool {
         guard let own = asker.network else { return true }
-        if own == network { return true }
+        if own == network || isMember(asker, of: network) { return true }
         guard let mine = networks[own], let other = networks[network] else { return false }
         return !mine.spec.isolated && !other.spec.isolated
     }
@@ -202,6 +226,11 @@ package struct NameTable: Sendable {
 }
 
 extension HostedInterface {
+    /// A name with dots counts as an alias, because `A.B.vm` otherwise means VM `A` of tenant `B`.
+    fileprivate var dnsAliases: Set<String> {
+        Set((aliases + (name.contains(".") ? [name] : [])).map { $0.lowercased() })
+    }
+
     fileprivate var addresses: [IPAddress] { [.v4(address)] + (address6.map { [.v6($0)] } ?? []) }
 }
 

@@ -39,9 +39,9 @@ extension RegistryImages {
     package func export(
         _ origin: ImageOrigin, output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
-        let names = [origin.manifestDigest, origin.configurationDigest] + origin.layers.map(\.digest)
+
         var seen: Set<ContentDigest> = []
-        let digests = names.compactMap { ContentDigest($0) }.filter { seen.insert($0).inserted }
+        let digests = origin.blobs.compactMap { ContentDigest($0) }.filter { seen.insert($0).inserted }
         blobs.mark(digests)
         defer { blobs.unmark(digests) }
         let sizes = try await pool.run { [blobs] _ in
@@ -61,31 +61,71 @@ extension RegistryImages {
             TarHeader.bytes(TarEntry(name: Array(name.utf8), kind: .file, size: size))
         }
         func padding(after size: Int64) -> [UInt8] { Array(repeating: 0, count: TarHeader.padding(after: size)) }
-        for (name, content) in [("oci-layout", Array(#"{"imageLayoutVersion":"1.0.0"}"#.utf8)), ("index.json", index)] {
+        let version = Array(#"{"imageLayoutVersion":"1.0.0"}"#.utf8)
+        for (name, content) in [
+            ("oci-layout", version), ("index.json", index), ("manifest.json", try origin.dockerIndex()),
+        ] {
             try await output(header(name, size: Int64(content.count)) + content + padding(after: Int64(content.count)))
         }
         for (digest, size) in zip(digests, sizes) {
             try await output(header("blobs/sha256/\(digest.hex)", size: size))
-            let path = blobs.path(digest)
-            let file = OpenBlob(try await pool.run { _ in try openFile(path, [.readOnly, .noFollow]).release() })
-            while true {
-                let part = try await pool.run { _ in try readSome(file.descriptor, limit: 512 << 10) ?? [] }
-                if part.isEmpty { break }
-                try await output(part)
-            }
+            try await export(blob: digest, output: output)
             try await output(padding(after: size))
         }
         try await output(TarHeader.end)
     }
+
+    package func export(blob: ContentDigest, output: @Sendable ([UInt8]) async throws -> Void) async throws {
+        for try await part in BlobContent(path: blobs.path(blob), pool: pool) { try await output(part) }
+    }
+
+    package func take(
+        layer path: String, configuration: String, into folder: String, progress: @escaping ProgressHandler
+    ) async throws -> UnpackedImage {
+        let platform = Platform.of(settings.architecture)
+        let layer = try await pool.run { [blobs, settings] cancellation in
+            let file = try openFile(path, [.readOnly, .noFollow])
+            return try blobs.take(limit: settings.limits.download.bytes, cancellation) { add in
+                while let part = try readSome(file.raw, limit: 1 << 20), !part.isEmpty { try part.withUnsafeBytes(add) }
+            }
+        }
+        defer { blobs.unmark([layer.digest]) }
+        let document = Array(
+            """
+            {"architecture":"\(platform.architecture)","os":"linux","config":\(configuration),\
+            "rootfs":{"type":"layers","diff_ids":["\(layer.digest)"]},"history":[{"created_by":"covey"}]}
+            """.utf8)
+        let config = try await pool.run { [blobs] cancellation in
+            try blobs.take(limit: .max, cancellation) { try document.withUnsafeBytes($0) }
+        }
+        defer { blobs.unmark([config.digest]) }
+        let found = try SynthesisedManifest(
+            ImageManifestV2(
+                config: Descriptor(mediaType: MediaType.configuration, digest: config.digest, size: config.size),
+                layers: [Descriptor(mediaType: MediaType.layer, digest: layer.digest, size: layer.size)])
+        ).bytes()
+        let digests = [layer.digest, config.digest, found.digest]
+        blobs.mark(digests)
+        let hold = BlobHold { [blobs] in blobs.unmark(digests) }
+        try checkSize(found.manifest)
+        try await blobs.keep(found.bytes, as: found.digest)
+        return try await unpack(found, reference: "", platform, into: folder, hold, progress) { _, _ in }
+    }
 }
 
-/// A blob's descriptor, closed at its end.
-private final class OpenBlob: Sendable {
-    private let owned: FileDescriptor
-
-    init(_ raw: Int32) { owned = FileDescriptor(owning: raw) }
-
-    var descriptor: Int32 { owned.raw }
+extension ImageOrigin {
+    /// The `manifest.json` that `docker load` reads.
+    fileprivate func dockerIndex() throws -> [UInt8] {
+        func path(_ digest: String) -> JSONValue { .string("blobs/" + digest.replacing(":", with: "/")) }
+        let tag = (try? ImageReference(reference)).flatMap { $0.digest == nil ? $0.familiar : nil }
+        let entry: JSONValue = [
+            "Config": path(configurationDigest), "Layers": .array(layers.map { path($0.digest) }),
+            "RepoTags": tag.map { .array([.string($0)]) } ?? .null,
+        ]
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return Array(try encoder.encode([entry]))
+    }
 }
 
 /// The index of a layout with one image.
@@ -95,8 +135,7 @@ private struct LayoutIndex: Encodable {
     private let manifests: [Descriptor]
 
     init(_ origin: ImageOrigin, manifest: ContentDigest, bytes: [UInt8]) throws {
-        struct Typed: Decodable { var mediaType: String? }
-        let type = try JSONDecoder().decode(Typed.self, from: Data(bytes)).mediaType ?? MediaType.manifest
+        let type = try MediaType.of(manifest: bytes)
         manifests = [
             Descriptor(
                 mediaType: type, digest: manifest, size: Int64(bytes.count),
@@ -109,5 +148,12 @@ private struct LayoutIndex: Encodable {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         return Array(try encoder.encode(self))
+    }
+}
+
+extension MediaType {
+    static func of(manifest bytes: [UInt8]) throws -> String {
+        struct Typed: Decodable { var mediaType: String? }
+        return try JSONDecoder().decode(Typed.self, from: Data(bytes)).mediaType ?? manifest
     }
 }

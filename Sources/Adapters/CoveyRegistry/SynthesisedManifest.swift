@@ -5,7 +5,7 @@ internal import FoundationEssentials
 /// A manifest that we write ourselves, the same bytes for the same content.
 struct SynthesisedManifest: Encodable {
     private let schemaVersion = 2
-    private let mediaType = MediaType.dockerManifest
+    private let mediaType: String
     private let config: Descriptor
     private let layers: [Descriptor]
     private let manifest: ImageManifestV2
@@ -14,6 +14,7 @@ struct SynthesisedManifest: Encodable {
 
     init(_ manifest: ImageManifestV2) {
         config = manifest.config
+        mediaType = config.mediaType == MediaType.configuration ? MediaType.manifest : MediaType.dockerManifest
         layers = manifest.layers
         self.manifest = manifest
     }

@@ -170,5 +170,6 @@ extension LogChunk {
         case .lost(let count): self.init(.stderr, Array("covey: \(count) bytes were lost\n".utf8))
         case .exit: return nil
         }
+        time = entry.time
     }
 }

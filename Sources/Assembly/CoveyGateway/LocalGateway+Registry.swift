@@ -10,10 +10,19 @@ extension LocalGateway {
     }
 
     package func export(
-        on node: NodeID, _ origin: ImageOrigin, output: @escaping @Sendable ([UInt8]) async throws -> Void
+        on node: NodeID, _ origin: ImageOrigin, blob: ContentDigest?,
+        output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
         try await check(node)
+        if let blob { return try await layers.export(blob: blob, output: output) }
         try await layers.export(origin, output: output)
+    }
+
+    package func push(
+        on node: NodeID, _ origin: ImageOrigin, to target: RegistryPull, _ credentials: RegistryCredentials?
+    ) async throws {
+        try await check(node)
+        try await layers.push(origin, to: target, credentials)
     }
 
     package func forget(on node: NodeID, access token: String) async throws {

@@ -125,13 +125,24 @@ static int drop_privileges(const struct covey_spawn *request) {
 #define OWN_ARCHITECTURE AUDIT_ARCH_AARCH64
 #endif
 
+static int is_file(int descriptor) {
+    struct stat facts;
+    return syscall(SYS_fstat, descriptor, &facts) == 0 && S_ISREG(facts.st_mode);
+}
+
 // The folder, if the user's rights reach it and may list it; -1 with errno. Where the file system user is not root, the
 // kernel takes all capabilities over files away for so long (capabilities(7)).
 static int open_folder(const struct covey_spawn *request) {
     syscall(SYS_setfsgid, request->group);
     syscall(SYS_setfsuid, request->user);
     int folder = (int)syscall(SYS_openat, AT_FDCWD, request->folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    int usable = folder < 0 ? -1 : (int)syscall(SYS_faccessat2, folder, "", R_OK | X_OK, AT_EMPTY_PATH | AT_EACCESS);
+    int wanted = R_OK | X_OK;
+    if (folder < 0 && errno == ENOTDIR) {
+        int file = (int)syscall(SYS_openat, AT_FDCWD, request->folder, O_PATH | O_CLOEXEC);
+        if (file >= 0 && is_file(file)) folder = file;
+        wanted = R_OK;
+    }
+    int usable = folder < 0 ? -1 : (int)syscall(SYS_faccessat2, folder, "", wanted, AT_EMPTY_PATH | AT_EACCESS);
     int error = errno;
     syscall(SYS_setfsuid, 0);
     syscall(SYS_setfsgid, 0);
@@ -148,7 +159,15 @@ static int mount_folder(const struct covey_spawn *request, int folder) {
         SYS_open_tree, folder, "", AT_EMPTY_PATH | AT_RECURSIVE | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
     if (tree < 0) return errno;
     CALL(SYS_mount_setattr, tree, "", AT_EMPTY_PATH | AT_RECURSIVE, &attributes, sizeof attributes);
-    CALL(SYS_move_mount, tree, "", AT_FDCWD, COVEY_SERVED_FOLDER, MOVE_MOUNT_F_EMPTY_PATH);
+    const char *target = COVEY_SERVED_FOLDER;
+    if (is_file(folder)) {
+        // A read-only directory of its own, so that the server cannot reach the file's siblings.
+        target = COVEY_SERVED_FOLDER "/" COVEY_SERVED_FILE;
+        CALL(SYS_mount, "none", COVEY_SERVED_FOLDER, "tmpfs", 0, "mode=755,size=4k");
+        CALL(SYS_mknodat, AT_FDCWD, target, S_IFREG | 0600, 0);
+        CALL(SYS_mount, "none", COVEY_SERVED_FOLDER, NULL, MS_REMOUNT | MS_RDONLY, NULL);
+    }
+    CALL(SYS_move_mount, tree, "", AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH);
     return 0;
 }
 

@@ -16,6 +16,7 @@ package enum CopyProgram {
             switch self {
             case .pack(let path, let options):
                 ["pack", path] + (options.followsLink ? ["follow"] : []) + (options.isExact ? ["exact"] : [])
+                    + (options.staysOnFileSystem ? ["one"] : [])
             case .unpack(let path, let options):
                 ["unpack", path] + (options.isExact ? ["exact"] : []) + (options.isPlainArchive ? ["plain"] : [])
             }
@@ -30,7 +31,9 @@ package enum CopyProgram {
             case "pack":
                 self = .pack(
                     path: arguments[1],
-                    Packer.Options(followsLink: flags.contains("follow"), isExact: flags.contains("exact")))
+                    Packer.Options(
+                        followsLink: flags.contains("follow"), isExact: flags.contains("exact"),
+                        staysOnFileSystem: flags.contains("one")))
             case "unpack":
                 self = .unpack(
                     path: arguments[1],
@@ -54,6 +57,8 @@ package enum CopyProgram {
             switch task {
             case .pack(let path, let options):
                 let packer = Packer(options, to: STDOUT_FILENO)
+                // A guest packs one file system to make a layer of it.
+                packer.fillsHoles = options.staysOnFileSystem
                 packer.onNote = { note in if let bytes = report.note(note) { say(bytes) } }
                 try packer.pack(path)
             case .unpack(let path, let options):

@@ -56,6 +56,8 @@ package final class Packer {
     package var onProgress: (Int64) -> Void = { _ in }
     /// Called with what was left out and why.
     package var onNote: (String) -> Void = { _ in }
+    /// Whether holes are written as zeros. dockerd cannot save a layer that has sparse entries.
+    var fillsHoles = false
 
     /// A packer to a descriptor that blocks; it stays the caller's.
     package init(_ options: Options, to output: Int32) {
@@ -97,6 +99,7 @@ package final class Packer {
                 if errno == ENOENT { continue }
                 throw problem("reading", path)
             }
+            if options.staysOnFileSystem, isMountedFile(facts, in: folder.descriptor) { continue }
             let name = folder.name + [47] + next
             if try !entry(at: folder.descriptor, next, name: name, path: path, facts, follows: false) {
                 onNote("\(displayed(path)) is a socket and was skipped")
@@ -159,6 +162,13 @@ package final class Packer {
         }
     }
 
+    /// Whether a file is mounted into a directory of an ext4. On an overlay, ordinary files have another device too.
+    private func isMountedFile(_ file: stat, in directory: Int32) -> Bool {
+        var parent = stat()
+        return file.st_mode & S_IFMT == S_IFREG && fstat(directory, &parent) == 0 && file.st_dev != parent.st_dev
+            && covey_file_system_type(directory) == 0xEF53
+    }
+
     /// Whether a folder lies on another file system than the source, and that matters.
     private func isElsewhere(_ descriptor: Int32, _ path: [UInt8]) throws -> Bool {
         guard options.staysOnFileSystem, let source = folders.first else { return false }
@@ -195,7 +205,7 @@ package final class Packer {
         entry.size = Int64(now.st_size)
         if now.st_size == 0 && isUnreal(opened) { return try madeUp(opened, path, &entry) }
         let isSparse = Int64(now.st_blocks) * 512 < Int64(now.st_size)
-        let pieces = isSparse ? try Packer.pieces(opened, size: entry.size, path) : nil
+        let pieces = isSparse && !fillsHoles ? try Packer.pieces(opened, size: entry.size, path) : nil
         entry.pieces = pieces
         try put(TarHeader.bytes(entry))
         var stored: Int64 = 0

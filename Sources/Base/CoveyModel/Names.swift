@@ -15,6 +15,19 @@ package enum Names {
             resource: ResourceReference(kind, name))
     }
 
+    /// Checks the name of a VM, volume, network or snapshot, which may be any that Docker allows.
+    package static func check(_ name: String, kind: String) throws(CoveyError) {
+        func isAlphanumeric(_ byte: UInt8) -> Bool { (97...122).contains(byte | 32) || (48...57).contains(byte) }
+        let isValid =
+            name.utf8.count <= 128 && name.utf8.first.map(isAlphanumeric) == true
+            && name.utf8.allSatisfy { isAlphanumeric($0) || "_.-".utf8.contains($0) }
+        guard !isValid else { return }
+        throw CoveyError(
+            .invalid, "\(kind) name \"\(name)\" is not valid",
+            remedy: "use 1 to 128 letters, digits and _.-, starting with a letter or digit",
+            resource: ResourceReference(kind, name))
+    }
+
     /// Throws where an image name has other than letters, digits and `._-/:@` or more than 255 bytes.
     package static func checkImage(_ name: String) throws(CoveyError) {
         let valid =

@@ -59,4 +59,7 @@ package final class ByteStream: Sendable {
 
     /// Ends both directions: a waiting reader sees the end, a writer fails. The descriptor closes with the last owner.
     package func shutdown() { _ = Glibc.shutdown(descriptor.raw, Int32(SHUT_RDWR)) }
+
+    /// Ends the output alone.
+    package func endOutput() { _ = Glibc.shutdown(descriptor.raw, Int32(SHUT_WR)) }
 }

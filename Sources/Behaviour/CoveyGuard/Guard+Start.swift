@@ -120,7 +120,8 @@ extension Guard {
                     resource: reference)
             case ENOTDIR:
                 CoveyError(
-                    .invalid, "\(folder) is not a directory", remedy: "share the directory that contains the file",
+                    .invalid, "\(folder) is not a directory or a regular file",
+                    remedy: "sockets and devices cannot be shared",
                     resource: reference)
             case EACCES:
                 CoveyError(

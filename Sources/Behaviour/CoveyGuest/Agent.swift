@@ -50,7 +50,7 @@ package enum Agent {
     private static let abilities: GuestAbilities = [
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
-        .plugging, .fork, .runtime, .warmUp, .flush,
+        .plugging, .fork, .runtime, .warmUp, .flush, .containers,
     ]
 
     private static func serve(_ hello: GuestHello, besideInit: GuestConfiguration?) throws(SystemError) {

@@ -33,7 +33,7 @@ final class HostStream {
     private var exit: GuestExit?
     private var isAbandoned = false
     private var pidfd: Int32?
-    private var connecting: GuestDial?
+    private var connecting: (any PendingConnection)?
 
     /// Its process; nil where there is none, or none any more.
     private(set) var pid: Int32?
@@ -65,6 +65,10 @@ final class HostStream {
         case .dial(let endpoint):
             isSocket = true
             connecting = GuestDial(endpoint, loop: loop) { [weak self] result in self?.connected(result) }
+            connecting?.begin()
+        case .accept(let endpoint):
+            isSocket = true
+            connecting = GuestAccept(endpoint, loop: loop) { [weak self] result in self?.connected(result) }
             connecting?.begin()
         }
     }

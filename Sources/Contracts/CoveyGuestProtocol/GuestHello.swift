@@ -54,6 +54,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let warmUp = GuestAbilities(rawValue: 1 << 37)
     /// Follows ``GuestRequest/flush``.
     package static let flush = GuestAbilities(rawValue: 1 << 45)
+    /// Accepts connections for the host, mounts single files and a read-only root, and packs one file system.
+    package static let containers = GuestAbilities(rawValue: 1 << 46)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

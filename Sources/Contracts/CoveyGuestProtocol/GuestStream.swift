@@ -15,6 +15,8 @@ package struct GuestStreamRequest: Hashable, Sendable {
         case copy(arguments: [String], user: String?)
         /// What listens in the guest.
         case dial(GuestEndpoint)
+        /// The next connection to a listener of the agent.
+        case accept(GuestEndpoint)
     }
 
     /// What is at its other end.
@@ -31,24 +33,22 @@ extension GuestStreamRequest {
             out.put(1, UInt64(1))
             for argument in arguments { out.put(2, argument) }
             out.put(3, user)
-        case .dial(.port(let port)):
-            out.put(1, UInt64(2))
-            out.put(4, UInt64(port))
-        case .dial(.socket(let path)):
-            out.put(1, UInt64(2))
-            out.put(5, path)
+        case .dial(let endpoint), .accept(let endpoint):
+            out.put(1, UInt64(purpose == .dial(endpoint) ? 2 : 3))
+            switch endpoint {
+            case .port(let port): out.put(4, UInt64(port))
+            case .socket(let path): out.put(5, path)
+            }
         }
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
         switch try fields.number(1) {
         case 1: purpose = .copy(arguments: fields.texts(2), user: fields.text(3))
-        case 2:
-            if let path = fields.text(5) {
-                purpose = .dial(.socket(path))
-            } else {
-                purpose = .dial(.port(try fields.number(4, as: UInt16.self) ?? 0))
-            }
+        case let kind where kind == 2 || kind == 3:
+            let port = try fields.number(4, as: UInt16.self) ?? 0
+            let endpoint: GuestEndpoint = fields.text(5).map { .socket($0) } ?? .port(port)
+            purpose = kind == 2 ? .dial(endpoint) : .accept(endpoint)
         case let kind: throw FrameFault("a stream with unknown purpose \(kind ?? 0)")
         }
     }

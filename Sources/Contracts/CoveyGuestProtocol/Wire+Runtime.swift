@@ -21,6 +21,8 @@ extension RuntimeOptions {
         if let sysctls { out.put(6, sysctls) }
         out.put(7, stopSignal)
         out.put(8, flag: noInit)
+        out.put(9, flag: readOnlyRoot)
+        out.put(10, dockerSocket)
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -39,5 +41,7 @@ extension RuntimeOptions {
         if fields.bytes(6) != nil { sysctls = try fields.pairs(6) }
         stopSignal = fields.text(7)
         noInit = try fields.flag(8)
+        readOnlyRoot = try fields.flag(9)
+        dockerSocket = fields.text(10)
     }
 }

@@ -84,12 +84,14 @@ package struct HostedInterface: Hashable, Sendable {
     package var receives: TrafficLimit?
     /// Whether its tap stays down and off the bridge: what runs in the machine still has the addresses of another one.
     package var isApart = false
+    /// More DNS names, seen from its network.
+    package var aliases: [String]
 
     /// Makes one without ports and limits.
     package init(
         key: InterfaceKey, name: String, tenant: String, network: NetworkID, mac: MACAddress, address: IPv4Address,
         address6: IPv6Address? = nil, owner: UInt32, egress: EgressPolicy? = nil, ports: [PublishedPort] = [],
-        sends: TrafficLimit? = nil, receives: TrafficLimit? = nil
+        sends: TrafficLimit? = nil, receives: TrafficLimit? = nil, aliases: [String] = []
     ) {
         self.key = key
         self.name = name
@@ -103,6 +105,7 @@ package struct HostedInterface: Hashable, Sendable {
         self.ports = ports
         self.sends = sends
         self.receives = receives
+        self.aliases = aliases
     }
 }
 

@@ -49,6 +49,10 @@ package protocol LayeredImages: Sendable {
     func take(archive path: String, name: String, into folder: String, progress: @escaping ProgressHandler) async throws
         -> UnpackedImage?
 
+    /// Makes an uncompressed tar archive the one layer of an image, with this JSON object as its `config`.
+    func take(layer path: String, configuration: String, into folder: String, progress: @escaping ProgressHandler)
+        async throws -> UnpackedImage
+
     /// Writes an image as an OCI layout in one tar, piece by piece; with the same blobs that it came with.
     ///
     /// Errors: ``ErrorCode/notFound`` where a blob is not kept any more.

@@ -6,6 +6,8 @@ package enum OuterCaller: Sendable {
     case local(uid: UInt32, gid: UInt32, groups: [UInt32])
     /// A client at an address, written as `HOST:PORT`, with the token that it sent.
     case remote(address: String, token: String?)
+    /// A guest of the default tenant. It may manage that tenant's workloads, and has no permission for the host.
+    case guest
 }
 
 /// The API for front ends in the daemon's process. Their calls pass the same interceptors as any other.

@@ -76,3 +76,10 @@ package struct RemoteAPI: Hashable, Codable, Sendable {
         return parts
     }
 }
+
+extension DaemonEndpoint {
+    /// The socket of the Docker API, beside that of Covey's. Its name is never `docker.sock`.
+    package static func dockerSocket(beside socket: String) -> String {
+        (socket.hasSuffix(".sock") ? socket.dropLast(".sock".count) : socket[...]) + "-docker.sock"
+    }
+}

@@ -1,4 +1,5 @@
 package import CoveyAPI
+internal import CoveySystem
 package import GRPCCore
 package import HTTPTypes
 internal import HummingbirdCore
@@ -74,6 +75,14 @@ package final class HTTPExchange: Sendable {
     }
 
     package func endStream() async throws { try await finish(after: []) }
+
+    /// Runs `body`, and cancels it if the connection closes first.
+    package func whileConnected(_ body: @escaping @Sendable () async throws -> Void) async throws {
+        try await untilFirst(body) { [cancellation] in
+            try await cancellation.cancelled
+            throw CancellationError()
+        }
+    }
 
     /// Notes that the connection speaks another protocol from now on.
     package func detach() { state.withLock { $0 = .closing } }

@@ -1,3 +1,4 @@
+package import CoveyModel
 package import NIOCore
 
 /// What one HTTP client may cost.
@@ -8,6 +9,8 @@ package struct HTTPLimits: Sendable {
     package static let headers = 100
     /// Bytes of a JSON body. It has room for a VM's files in base64.
     package static let body = 2 << 20
+    /// How deeply arrays and objects may nest.
+    package static let deepest = 32
     /// Bytes of a WebSocket message.
     package static let message = 1 << 20
     /// Bytes of each output stream that a one-call exec returns.
@@ -23,4 +26,22 @@ package struct HTTPLimits: Sendable {
     package var heartbeat = TimeAmount.seconds(15)
 
     package init() {}
+
+    /// A JSON decoder recurses, and so must not be given more than the stack holds.
+    package static func checkDepth(_ json: [UInt8]) throws(CoveyError) {
+        var (depth, isInString, isEscaped) = (0, false, false)
+        for byte in json {
+            if isInString {
+                isInString = isEscaped || byte != UInt8(ascii: "\"")
+                isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
+                continue
+            }
+            isInString = byte == UInt8(ascii: "\"")
+            if byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") { depth += 1 }
+            if byte == UInt8(ascii: "]") || byte == UInt8(ascii: "}") { depth -= 1 }
+            guard depth <= deepest else {
+                throw CoveyError(.invalid, "the body is nested more than \(deepest) levels deep")
+            }
+        }
+    }
 }

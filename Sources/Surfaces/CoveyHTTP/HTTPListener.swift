@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveySystem
 internal import GRPCCore
 internal import Glibc
 internal import HummingbirdCore
@@ -25,13 +26,14 @@ package struct HTTPListener: Sendable {
     /// Runs until it is cancelled.
     package func serve(at address: NodeAddress, onListening: @escaping @Sendable (UInt16) -> Void) async throws {
         let connection = Connection(listener: self, isTLS: !address.isLoopback)
+        let bind = BindAddress.hostname("\(address.ip)", port: Int(address.port))
         do {
-            guard connection.isTLS else { return try await run(connection, address, onListening) }
+            guard connection.isTLS else { return try await run(connection, bind, onListening) }
             // The one configuration that needs no certificate yet.
             var tls = TLSConfiguration.makeClientConfiguration()
             (tls.minimumTLSVersion, tls.certificateVerification, tls.trustRoots) = (.tlsv13, .none, .certificates([]))
             tls.sslContextCallback = { _, promise in promise.completeWithTask { try await certificate() } }
-            try await run(TLSChannel(connection, tlsConfiguration: tls), address, onListening)
+            try await run(TLSChannel(connection, tlsConfiguration: tls), bind, onListening)
         } catch {
             try Task.checkCancellation()
             throw CoveyError(
@@ -40,8 +42,37 @@ package struct HTTPListener: Sendable {
         }
     }
 
+    /// Serves on a Unix socket with mode 0660 until it is cancelled, and then removes it.
+    ///
+    /// - Parameter group: The group that may connect; nil is this process's.
+    package static func serve(
+        socket path: String, group: UInt32?, respond: @escaping @Sendable (HTTPExchange) async throws -> Void
+    ) async throws {
+        let listener = HTTPListener(certificate: { .noChanges }, limits: HTTPLimits(), respond: respond)
+        // It is bound where nobody can reach it before it has its permissions.
+        let (hidden, bound) = ("\(path).d", "\(path).d/s")
+        try removeTree(hidden)
+        try makeFolder(hidden, mode: 0o700)
+        defer { _ = (unlink(path), unlink(bound), rmdir(hidden)) }
+        let (listening, signal) = AsyncStream<Void>.makeStream()
+        try await withThrowingDiscardingTaskGroup { tasks in
+            tasks.addTask {
+                defer { signal.finish() }
+                try await listener.run(Connection(listener: listener, isTLS: false), .unixDomainSocket(path: bound)) {
+                    _ in signal.yield()
+                }
+            }
+            for await _ in listening {
+                if let group { try check("chown", path) { chown(bound, getuid(), group) } }
+                try check("chmod", path) { chmod(bound, 0o660) }
+                try check("rename", path) { rename(bound, path) }
+                try removeTree(hidden)
+            }
+        }
+    }
+
     private func run(
-        _ connection: some ServerChildChannel, _ address: NodeAddress,
+        _ connection: some ServerChildChannel, _ address: BindAddress,
         _ onListening: @escaping @Sendable (UInt16) -> Void
     ) async throws {
         // Hummingbird logs its own cancellation as an error. What keeps it from serving is thrown.
@@ -49,7 +80,7 @@ package struct HTTPListener: Sendable {
         let server = Server(
             childChannelSetup: connection,
             configuration: .init(
-                address: .hostname("\(address.ip)", port: Int(address.port)),
+                address: address,
                 availableConnectionsDelegate: .maximum(HTTPLimits.connections, logger: silent)),
             onServerRunning: { onListening(UInt16($0.localAddress?.port ?? 0)) },
             eventLoopGroup: MultiThreadedEventLoopGroup.singleton, logger: silent)
@@ -71,7 +102,12 @@ private struct Connection: ServerChildChannel {
                 maxHeaderFieldCount: HTTPLimits.headers))
         // Source: tcp(7). The kernel ends a connection whose peer takes no data for this long.
         let timeout = ChannelOptions.tcpOption(.init(rawValue: TCP_USER_TIMEOUT))
-        return channel.setOption(timeout, value: .init(limits.unread.nanoseconds / 1_000_000)).flatMap {
+        let isTCP = channel.localAddress?.port != nil
+        let prepared =
+            isTCP
+            ? channel.setOption(timeout, value: .init(limits.unread.nanoseconds / 1_000_000))
+            : channel.eventLoop.makeSucceededVoidFuture()
+        return prepared.flatMap {
             HTTP1Channel(responder: { _, _, _ in }, configuration: configuration).setup(
                 channel: channel, logger: logger)
         }

@@ -122,7 +122,8 @@ package final class APIServer: Sendable {
         let api = FrontEndAPI()
         async let _ = makeServer(api.local, callers: .peerCredentials).serve()
         async let _ = makeServer(api.remote, callers: .remote(authenticator)).serve()
-        for transport in [api.local, api.remote] { await transport.waitUntilStarted() }
+        async let _ = makeServer(api.guest, callers: .fixed(.guest)).serve()
+        for transport in [api.local, api.remote, api.guest] { await transport.waitUntilStarted() }
         try await body(api)
     }
 

@@ -82,6 +82,7 @@ struct HostAccessTests {
             """
             VirtualMachines/List Volumes/Create Volumes/List Snapshots/List Snapshots/ImportSnapshot Pools/List \
             Tasks/List Tasks/Count Images/Build Images/Get Images/List Images/Register Images/PullEntry Images/Delete \
+            Images/Rename Registries/Push \
             Images/Tag Images/Prune Images/Share Catalogs/List Registries/Pull Registries/Export Registries/CheckLogin \
             Kernels/ImportKernel Kernels/Get Kernels/List Kernels/Delete Kernels/SetDefault Kernels/Share \
             Networks/Create Networks/Get Networks/List Networks/Update Networks/Delete Operations/Get Operations/List \

@@ -46,7 +46,8 @@ extension ImageStore {
         guard let layers else { return nil }
         do {
             let made = try await LayeredImage(layers: layers, pool: pool).make(
-                target, in: staging, archive: path, name: name, progress)
+                target, in: staging, archive: path, name: name, layerConfiguration: choices.layerConfiguration, progress
+            )
             guard let made else { return nil }
             return MadeImage(configuration: made.configuration.with(choices), unpacked: made)
         } catch {

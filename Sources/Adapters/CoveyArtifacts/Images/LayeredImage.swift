@@ -26,11 +26,15 @@ struct LayeredImage {
 
     /// Makes the ext4 file of the image that an archive holds; nil where it holds none.
     func make(
-        _ target: String, in staging: String, archive: String, name: String, _ progress: @escaping ProgressHandler
+        _ target: String, in staging: String, archive: String, name: String, layerConfiguration: String? = nil,
+        _ progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage? {
         let root = "\(staging)/root"
         try await pool.run { @Sendable () throws in try makeFolder(root) }
-        let unpacked = try await layers.take(archive: archive, name: name, into: root, progress: progress)
+        let unpacked: UnpackedImage? =
+            if let layerConfiguration {
+                try await layers.take(layer: archive, configuration: layerConfiguration, into: root, progress: progress)
+            } else { try await layers.take(archive: archive, name: name, into: root, progress: progress) }
         guard let unpacked else {
             try await pool.run { @Sendable () throws in try removeTree(root) }
             return nil

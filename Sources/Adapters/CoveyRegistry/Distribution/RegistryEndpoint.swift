@@ -63,17 +63,55 @@ final class RegistryEndpoint: Sendable {
         }
     }
 
+    /// Uploads a blob, unless the repository has it.
+    func upload(_ content: BlobContent, size: Int64, as digest: ContentDigest, to repository: String) async throws {
+        let location = try await retrying { () -> URL? in
+            if try await self.open("/v2/\(repository)/blobs/\(digest)", repository, method: .HEAD).status == 200 {
+                return nil
+            }
+            let answer = try await self.open("/v2/\(repository)/blobs/uploads/", repository, method: .POST, body: [])
+            guard answer.status == 202 else { throw await self.problem(answer, "\(self.name)/\(repository)") }
+            var rule = RedirectRule(limit: 1)
+            return try rule.next(from: answer.url, location: answer.headers.first(name: "Location"))
+        }
+        guard let location else { return }
+        guard
+            let url = URL(string: location.absoluteString + (location.query() == nil ? "?" : "&") + "digest=\(digest)")
+        else {
+            throw CoveyError(.failure, "\(name) gave an invalid upload URL")
+        }
+        var request = HTTPRequest(
+            method: .PUT, url: url, headers: [("Content-Type", "application/octet-stream")], upload: (content, size))
+        if HTTPOrigin(url) == HTTPOrigin(base) { request.authorization = known(Self.scope(repository, for: .PUT)) }
+        let answer = try await send(request)
+        guard answer.status == 201 else { throw await problem(answer, digest.name) }
+    }
+
+    func upload(manifest: [UInt8], as reference: ImageReference) async throws {
+        try await retrying {
+            let answer = try await self.open(
+                "/v2/\(reference.repository)/manifests/\(reference.selector)", reference.repository,
+                headers: [("Content-Type", try MediaType.of(manifest: manifest))], method: .PUT, body: manifest)
+            guard answer.status == 201 else { throw await self.problem(answer, "\(reference)") }
+        }
+    }
+
     // MARK: requests
+
+    private static func scope(_ repository: String, for method: HTTPMethod) -> String {
+        "repository:\(repository):\(method == .GET || method == .HEAD ? "pull" : "pull,push")"
+    }
 
     /// Sends a request, with what the server wants to know of the caller.
     private func open(
-        _ path: String, _ repository: String?, headers: [(name: String, value: String)] = []
+        _ path: String, _ repository: String?, headers: [(name: String, value: String)] = [], method: HTTPMethod = .GET,
+        body: [UInt8]? = nil
     ) async throws -> HTTPAnswer {
         guard let url = URL(string: base.absoluteString + path) else {
             throw CoveyError(.invalid, "\(path) is not a valid registry path")
         }
-        let scope = repository.map { "repository:\($0):pull" } ?? ""
-        var request = HTTPRequest(url: url, headers: headers)
+        let scope = repository.map { Self.scope($0, for: method) } ?? ""
+        var request = HTTPRequest(method: method, url: url, headers: headers, body: body)
         request.authorization = known(scope)
         let answer = try await send(request)
         guard answer.status == 401, HTTPOrigin(answer.url) == HTTPOrigin(url) else { return answer }

@@ -7,7 +7,7 @@ internal import NIOHTTP1
 internal import NIOSSL
 internal import Synchronization
 
-/// A request without a body, or with a small one.
+/// A request without a body, with a small one, or with a blob.
 struct HTTPRequest: Sendable {
     var method = HTTPMethod.GET
     var url: URL
@@ -15,6 +15,7 @@ struct HTTPRequest: Sendable {
     /// Sent as the `Authorization` header to the first URL's origin alone, redirects included.
     var authorization: String?
     var body: [UInt8]?
+    var upload: (content: BlobContent, size: Int64)?
     /// The addresses that it and its redirects may connect to; nil is all.
     var reach: AddressPolicy?
 }
@@ -64,6 +65,7 @@ package final class HTTPSession: Sendable {
             timeout: .init(connect: limits.connect.timeAmount, read: limits.stall.timeAmount),
             ignoreUncleanSSLShutdown: false)
         configuration.httpVersion = .http1Only
+        configuration.timeout.write = limits.stall.timeAmount
         // A span would have the URL, which may be signed, and the registry would get the trace's id.
         configuration.tracing.tracer = nil
         configuration.connectionPool.retryConnectionEstablishment = false
@@ -150,13 +152,16 @@ package final class HTTPSession: Sendable {
                 head.headers.add(name: "Authorization", value: authorization)
             }
             if let body = request.body { head.body = .bytes(body) }
+            if let (content, size) = request.upload {
+                head.body = .stream(content.map { ByteBuffer(bytes: $0) }, length: .known(size))
+            }
             let proxy = try proxies.proxy(for: HTTPOrigin(url) ?? first)
             let answer = try await execute(head, at: url, through: proxy, request.reach)
             guard [301, 302, 303, 307, 308].contains(answer.status.code) else {
                 return HTTPAnswer(
                     status: Int(answer.status.code), headers: answer.headers, url: url, body: answer.body)
             }
-            guard request.body == nil else {
+            guard request.body == nil, request.upload == nil else {
                 throw CoveyError(.failure, "\(url.text) redirected a request with a body, which is not supported")
             }
             url = try rule.next(from: url, location: answer.headers.first(name: "Location"))

@@ -35,6 +35,8 @@ enum {
 
 // Where a process that serves a folder sees it.
 #define COVEY_SERVED_FOLDER "/mnt"
+// The name of a single shared file in that directory.
+#define COVEY_SERVED_FILE ".covey-shared-file"
 
 struct covey_spawn {
     const char *path;

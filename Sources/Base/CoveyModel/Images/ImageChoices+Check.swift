@@ -4,6 +4,9 @@ extension ImageChoices {
 
     /// Throws ``ErrorCode/invalid`` for what no program could be started with.
     package func check() throws(CoveyError) {
+        guard layerConfiguration?.utf8.count ?? 0 <= 256 << 10 else {
+            throw CoveyError(.invalid, "the image's configuration is larger than 256 KiB")
+        }
         let words = (entrypoint ?? []) + (command ?? []) + environment.flatMap { [$0.key, $0.value] }
         let plain = words + [workingDirectory, user, initPath].compactMap(\.self)
         guard words.count <= ImageChoices.mostWords,

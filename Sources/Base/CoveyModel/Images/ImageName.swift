@@ -3,6 +3,22 @@ package enum ImageName {
     /// Built on first use.
     package static let builtIn = "busybox"
 
+    private static let untaggedPrefix = "untagged/"
+
+    /// The name of an image that has none of a user's.
+    package static func untagged(_ unique: String) -> String { untaggedPrefix + unique }
+
+    package static func isUntagged(_ name: String) -> Bool {
+        name.hasPrefix(untaggedPrefix) && ImageID(String(name.dropFirst(untaggedPrefix.count))) != nil
+    }
+
+    /// `app:latest` for `app`, and the reverse. `busybox` and `debian` are not Docker Hub's images, and have none.
+    package static func synonym(of name: String) -> String? {
+        let bare = name.hasSuffix(":latest") ? String(name.dropLast(":latest".count)) : name
+        guard let parsed = reference(bare), parsed.tag == nil, parsed.digest == nil else { return nil }
+        return bare == name ? "\(name):latest" : bare
+    }
+
     /// Whether it is made by `covey image build`.
     package static func isDebian(_ name: String) -> Bool { name == "debian" || name.hasPrefix("debian:") }
 

@@ -68,6 +68,9 @@ package struct ImageOrigin: Hashable, Codable, Sendable {
     /// How it was made, the first step first.
     package var history: [ImageStep]
 
+    /// The digests of the manifest, the configuration and the layers.
+    package var blobs: [String] { [manifestDigest, configurationDigest] + layers.map(\.digest) }
+
     /// Makes an origin.
     package init(
         reference: String, manifestDigest: String, configurationDigest: String, layers: [ImageLayer],

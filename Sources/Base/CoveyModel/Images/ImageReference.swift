@@ -106,7 +106,8 @@ package struct ImageReference: Hashable, Sendable, CustomStringConvertible {
     /// As ``canonical``.
     package var description: String { canonical }
 
-    private var familiarRepository: String {
+    /// ``familiar`` without tag and digest.
+    package var familiarRepository: String {
         guard registry == ImageReference.standardRegistry else { return "\(registry)/\(repository)" }
         let prefix = ImageReference.standardFolder + "/"
         return repository.hasPrefix(prefix) ? String(repository.dropFirst(prefix.count)) : repository

@@ -29,6 +29,8 @@ package struct ImageChoices: Hashable, Codable, Sendable {
     package var user: String?
     /// The image's own init: an absolute path, `none`; nil is what is found.
     package var initPath: String?
+    /// Keeps an uncompressed tar archive as the one layer of an OCI image, with this JSON object as its `config`.
+    package var layerConfiguration: String?
 
     /// Makes choices.
     package init(

@@ -63,6 +63,10 @@ package struct MachineChange: Hashable, Sendable {
     package func apply(
         to machine: inout VirtualMachine, image: ByteCount? = nil, volumes limit: Int
     ) throws(CoveyError) {
+        // The change applies to all that the VM has declared. What was unclaimed stays so.
+        let before = machine.spec
+        machine.spec.claimAll()
+        defer { machine.spec.unclaim(ports: before.unclaimedPorts.contains, volumes: before.unclaimedVolumes.contains) }
         try applyNetworks(to: &machine.spec)
         try applyDisk(to: &machine, image)
         let name = machine.metadata.name
@@ -83,7 +87,7 @@ package struct MachineChange: Hashable, Sendable {
 
     /// Applies the options that need no check against the current VM. Validation reads them from the result.
     package func assignValues(to spec: inout MachineSpec) {
-        if let cpus { spec.cpus = cpus }
+        if let cpus { (spec.cpus, spec.cpuLimit) = (cpus, nil) }
         if let memory { spec.memory = memory }
         if let restart { spec.restart = restart }
         if let stopTimeout { spec.stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds }
@@ -164,9 +168,10 @@ extension MachineChange {
             parts.append("\(name) limit \(numbers.map { $0.map(String.init) ?? "-" }.joined(separator: " "))")
         }
         for attachment in networks ?? [] {
-            let choices = [
-                attachment.address?.description, attachment.address6?.description, attachment.mac?.description,
-            ]
+            let choices =
+                [
+                    attachment.address?.description, attachment.address6?.description, attachment.mac?.description,
+                ] + attachment.aliases
             parts.append("on \(attachment.network) \(choices.map { $0 ?? "-" }.joined(separator: " "))")
         }
         if networks == [] { parts.append("on none") }

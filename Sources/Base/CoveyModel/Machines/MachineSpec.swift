@@ -108,6 +108,18 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var task: TaskAssignment?
     /// The exec that is the command of a VM from a pool. With ``removeWhenStopped``, its exit deletes the VM.
     package var commandExec: String?
+    /// CPU time that the VMM may use; nil is no limit.
+    package var cpuLimit: CPULimit?
+    /// Whether its ports and volumes pass between it and other such VMs, to the one that starts.
+    @FalseWhenAbsent package var claimsAtStart = false
+    /// Whether each fork gets its own copy of the writable volumes.
+    @FalseWhenAbsent package var forksVolumes = false
+    /// Data of the tool that created it, with no effect on the VM.
+    package var annotations: [String: String]?
+    /// Ports that it claims at its next start, and that are not in ``ports`` until then.
+    @EmptyWhenAbsent package var unclaimedPorts: [PublishedPort] = []
+    /// Volumes that it claims at its next start, and that are not in ``volumes`` until then.
+    @EmptyWhenAbsent package var unclaimedVolumes: [VolumeMount] = []
 
     /// Creates a spec with the defaults of `covey vm create`.
     package init(
@@ -158,7 +170,7 @@ package struct MachineSpec: Hashable, Codable, Sendable {
 
 /// The options of a new VM. The daemon chooses a default for each nil.
 package struct MachineRequest: Hashable, Sendable {
-    /// A DNS label; nil lets the daemon choose.
+    /// Nil lets the daemon choose.
     package var name: String?
     /// Labels.
     package var labels: [String: String] = [:]
@@ -238,6 +250,16 @@ package struct MachineRequest: Hashable, Sendable {
     package var onHostShutdown: HostShutdownAction?
     /// Where it may run.
     package var placement = Placement()
+    /// CPU time that the VMM may use; nil is no limit.
+    package var cpuLimit: CPULimit?
+    /// Whether its ports and volumes pass between it and other such VMs, to the one that starts.
+    package var claimsAtStart = false
+    /// Whether each fork gets its own copy of the writable volumes.
+    package var forksVolumes = false
+    /// Data of the tool that created it, with no effect on the VM.
+    package var annotations: [String: String]?
+    /// Whether each port that the image exposes is published on a free loopback port.
+    package var publishesAll = false
 
     /// A request for a VM from an image.
     package init(image: String) { self.image = image }
@@ -284,6 +306,8 @@ extension MachineSpec {
         protected = request.protected
         startsCold = request.cold
         nested = request.nested
+        (cpuLimit, annotations) = (request.cpuLimit, request.annotations)
+        (claimsAtStart, forksVolumes) = (request.claimsAtStart, request.forksVolumes)
         health = request.health
         startAtBoot = request.startAtBoot
         onHostShutdown = request.onHostShutdown

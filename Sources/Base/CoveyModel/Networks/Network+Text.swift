@@ -82,7 +82,7 @@ extension PublishedPort: TextCoded {
     }
 
     /// Reads `[BIND:]HOST:GUEST[/udp]`, where both sides may be ranges of the same length; an IPv6 `BIND` stands in
-    /// brackets. Nil for anything else.
+    /// brackets. A missing `HOST` is 0. Nil for anything else.
     package static func list(_ text: String) -> [PublishedPort]? {
         var rest = Substring(text)
         let transport = TransportProtocol.strip(&rest) ?? .tcp
@@ -100,6 +100,12 @@ extension PublishedPort: TextCoded {
         if parts.count == 3, bind == nil {
             guard let four = IPv4Address(String(parts.removeFirst())) else { return nil }
             bind = .v4(four)
+        }
+        if parts.count == 1, bind == nil { parts.insert("", at: 0) }
+        if parts.count == 2, parts[0].isEmpty || parts[0] == "0" {
+            return PortRange.read(parts[1])?.map {
+                PublishedPort(bind: bind, hostPort: 0, guestPort: $0, transport: transport)
+            }
         }
         guard parts.count == 2, let host = PortRange.read(parts[0]), let guest = PortRange.read(parts[1]),
             host.count == guest.count

@@ -115,7 +115,7 @@ package struct EgressRule: Hashable, Sendable {
 package struct PublishedPort: Hashable, Sendable {
     /// The host's address; nil is loopback.
     package var bind: IPAddress?
-    /// The host's port.
+    /// The host's port. In a request, 0 asks for a free one.
     package var hostPort: UInt16
     /// The machine's port.
     package var guestPort: UInt16
@@ -145,9 +145,16 @@ extension PublishedPort {
         }
     }
 
+    /// Whether it is what a request has asked for, with this host port or a free one.
+    package func satisfies(_ asked: PublishedPort) -> Bool {
+        var free = self
+        free.hostPort = 0
+        return asked == self || asked == free
+    }
+
     /// Whether two cannot be published at once.
     package func overlaps(_ other: PublishedPort) -> Bool {
-        guard hostPort == other.hostPort, transport == other.transport else { return false }
+        guard hostPort != 0, hostPort == other.hostPort, transport == other.transport else { return false }
         switch (place, other.place) {
         case (.v4, .v4), (.v6, .v6): return isOnEveryAddress || other.isOnEveryAddress || place == other.place
         case (.v4, .v6), (.v6, .v4): return false
@@ -167,6 +174,8 @@ package struct NetworkAttachment: Hashable, Codable, Sendable {
     package var address6: IPv6Address?
     /// The MAC address.
     package var mac: MACAddress?
+    /// More DNS names, seen from this network while the VM runs. Several VMs can have the same.
+    @EmptyWhenAbsent package var aliases: [String] = []
 
     /// Makes an attachment.
     package init(

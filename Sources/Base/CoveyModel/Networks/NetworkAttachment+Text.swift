@@ -1,5 +1,5 @@
 extension NetworkAttachment {
-    /// Reads `NET[:ip=…,ip6=…,mac=…]`, each at most once. Nil for anything else.
+    /// Reads `NET[:ip=…,ip6=…,mac=…,alias=…]`; only `alias` can repeat. Nil for anything else.
     package init?(_ text: String) {
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         guard let name = parts.first, !name.isEmpty else { return nil }
@@ -19,6 +19,7 @@ extension NetworkAttachment {
             case "mac":
                 guard mac == nil, let read = MACAddress(value) else { return nil }
                 mac = read
+            case "alias": aliases.append(value)
             case _: return nil
             }
         }
@@ -26,9 +27,9 @@ extension NetworkAttachment {
 
     /// The text that ``init(_:)`` parses.
     package var text: String {
-        let choices = [address.map { "ip=\($0)" }, address6.map { "ip6=\($0)" }, mac.map { "mac=\($0)" }].compactMap {
-            $0
-        }
+        let choices: [String] =
+            [address.map { "ip=\($0)" }, address6.map { "ip6=\($0)" }, mac.map { "mac=\($0)" }].compactMap(\.self)
+            + aliases.map { "alias=\($0)" }
         return choices.isEmpty ? network : "\(network):\(choices.joined(separator: ","))"
     }
 }

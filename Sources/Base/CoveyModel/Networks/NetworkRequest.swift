@@ -1,6 +1,6 @@
 /// What a caller asks of a new network.
 package struct NetworkRequest: Hashable, Codable, Sendable {
-    /// A DNS label.
+    /// Its name.
     package var name: String
     /// Free labels.
     package var labels: [String: String]

@@ -11,6 +11,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case inventory
     /// Changing the failover options of an existing VM, and limiting the age of a replica.
     case failoverOptions = "failover-options"
+    /// The VM options that containers need, and pushing images.
+    case containers
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

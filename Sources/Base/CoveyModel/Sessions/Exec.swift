@@ -116,6 +116,8 @@ package struct LogChunk: Hashable, Sendable {
     package var stream: LogStream
     /// The bytes.
     package var bytes: [UInt8]
+    /// When the node recorded them; nil for the console.
+    package var time: Timestamp?
 
     /// Makes a piece.
     package init(_ stream: LogStream, _ bytes: [UInt8]) {

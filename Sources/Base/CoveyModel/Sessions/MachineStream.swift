@@ -24,6 +24,8 @@ package struct PackWish: Hashable, Sendable {
     package var followsLink: Bool
     /// Whether whole times and all attributes come along.
     package var isExact: Bool
+    /// Whether the content of other file systems below the path is left out.
+    package var staysOnFileSystem = false
 
     /// Makes a wish.
     package init(path: String, user: String? = nil, followsLink: Bool = false, isExact: Bool = false) {
@@ -62,6 +64,8 @@ package enum MachineStream: Hashable, Sendable {
     case unpack(UnpackWish)
     /// A connection.
     case dial(GuestEndpoint)
+    /// The next connection that a process in the VM makes to a listener of the guest agent.
+    case accept(GuestEndpoint)
 }
 
 /// What comes from a machine through a stream.

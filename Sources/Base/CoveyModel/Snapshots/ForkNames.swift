@@ -18,7 +18,7 @@ package struct ForkNames: Hashable, Sendable {
                 .invalid, "a fork creates 1 to \(ForkRequest.mostCopies) copies, not \(count)",
                 remedy: "fork several times with a lower count")
         }
-        if let wished { try Names.checkLabel(wished, kind: "vm") }
+        if let wished { try Names.check(wished, kind: "vm") }
         self.count = count
         self.wished = wished
     }
@@ -59,9 +59,9 @@ package struct ForkNames: Hashable, Sendable {
     }
 
     private func check(_ name: String) throws(CoveyError) {
-        guard name.utf8.count > 63 else { return }
+        guard name.utf8.count > 128 else { return }
         throw CoveyError(
-            .invalid, "vm name \"\(name)\" has \(name.utf8.count) characters; a DNS label allows at most 63",
+            .invalid, "vm name \"\(name)\" has \(name.utf8.count) characters; the limit is 128",
             remedy: "choose a shorter one with --name", resource: ResourceReference("vm", name))
     }
 }

@@ -24,9 +24,11 @@ package struct MachineClone: Hashable, Sendable {
     ///
     /// A port of the host leads to one machine, and a volume is written to by one: ports are left out, and volumes but
     /// those that are only read. A folder of the host is served with the rights of the caller who shared it.
-    package init(of source: VirtualMachine) {
+    package init(of source: VirtualMachine, copiesVolumes: Bool = false) {
         let name = source.metadata.name
         var spec = source.spec
+        spec.claimAll()
+        spec.runtime?.dockerSocket = nil
         spec.wanted = .stopped
         spec.stopMode = .graceful
         spec.suspends = false
@@ -57,13 +59,14 @@ package struct MachineClone: Hashable, Sendable {
         spec.ports = []
         left += spec.clusterPorts.map { "cluster port \($0) of vm \(name)" }
         spec.clusterPorts = []
-        for mount in spec.volumes where !mount.readOnly {
+        for mount in spec.volumes where !mount.readOnly && !copiesVolumes {
             left.append("volume \(mount.volume), which vm \(name) mounts read-write")
         }
         spec.volumes.removeAll { !$0.readOnly || $0.leaving }
         for folder in spec.shares { left.append("shared directory \(folder.hostPath) of vm \(name)") }
         spec.shares = []
         if source.spec.expiresAt != nil { left.append("the time to live of vm \(name)") }
+        if source.spec.runtime?.dockerSocket != nil { left.append("the Docker socket of vm \(name)") }
         if spec.scratch != nil { left.append("the contents of the scratch disk") }
         self.spec = spec
         self.left = left
@@ -100,6 +103,8 @@ extension Metadata<VirtualMachine> {
     /// Which stack declares a resource: nobody declared its copies.
     package static var stackLabel: String { "covey.stack" }
 
-    /// The labels of a copy.
-    package var copiedLabels: [String: String] { labels.filter { $0.key != Self.stackLabel } }
+    /// The labels of a copy, which belongs to no stack or Compose project.
+    package var copiedLabels: [String: String] {
+        labels.filter { $0.key != Self.stackLabel && !$0.key.hasPrefix("com.docker.compose.") }
+    }
 }

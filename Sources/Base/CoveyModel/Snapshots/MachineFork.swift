@@ -88,7 +88,7 @@ extension VirtualMachine {
     /// Errors: why a machine that runs, or is about to, cannot be forked, before anything of it is stopped.
     ///
     /// - Parameter drivers: The drivers whose machines can be.
-    package func checkFork(drivers: [DriverName]) throws(CoveyError) {
+    package func checkFork(drivers: [DriverName], isSnapshot: Bool = false) throws(CoveyError) {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else {
@@ -111,11 +111,11 @@ extension VirtualMachine {
                 .conflict, "vm \(name) is \(status.phase.rawValue); only a running VM can be forked",
                 remedy: remedy, resource: resource)
         }
-        try checkForkable(drivers: drivers)
+        try checkForkable(drivers: drivers, isSnapshot: isSnapshot)
     }
 
     /// Errors: what it has that two machines cannot have.
-    package func checkForkable(drivers: [DriverName]) throws(CoveyError) {
+    package func checkForkable(drivers: [DriverName], isSnapshot: Bool = true) throws(CoveyError) {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         if let driver = status.driver, !drivers.contains(driver) {
@@ -135,10 +135,13 @@ extension VirtualMachine {
                 remedy: "create the VM without --share, and copy files in with covey cp or covey workspace",
                 resource: resource)
         }
-        if let mount = spec.volumes.first(where: { !$0.readOnly && !$0.leaving }) {
+        if isSnapshot || !spec.forksVolumes,
+            let mount = spec.declaredVolumes.first(where: { !$0.readOnly && !$0.leaving })
+        {
             throw CoveyError(
                 .unsupported, "vm \(name) writes to volume \(mount.volume), which can have only one writer",
-                remedy: "covey volume detach \(mount.volume) \(name), or attach it with :ro", resource: resource)
+                remedy: "covey volume detach \(mount.volume) \(name), or attach it with :ro"
+                    + (isSnapshot ? "" : ", or create the VM with --fork-volumes"), resource: resource)
         }
         guard spec.scratch == nil else {
             throw CoveyError(

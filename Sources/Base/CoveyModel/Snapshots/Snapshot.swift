@@ -114,7 +114,9 @@ extension VirtualMachine {
     ///
     /// - Parameter drivers: The drivers whose machines can be forked.
     package func checkSnapshot(drivers: [DriverName]) throws(CoveyError) {
-        guard status.phase == .stopped || status.phase == .failed else { return try checkFork(drivers: drivers) }
+        guard status.phase == .stopped || status.phase == .failed else {
+            return try checkFork(drivers: drivers, isSnapshot: true)
+        }
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else {

@@ -7,6 +7,9 @@ package struct Volume: Hashable, Codable, Sendable {
     /// What was seen.
     package var status: VolumeStatus
 
+    /// Marks a volume that was created for one VM, under a generated name.
+    package static let anonymousLabel = "covey.anonymous"
+
     /// Puts the parts together.
     package init(metadata: Metadata<Volume>, spec: VolumeSpec, status: VolumeStatus) {
         self.metadata = metadata
@@ -104,6 +107,8 @@ package struct VolumeMount: Hashable, Codable, Sendable {
     /// Whether it is being taken from a machine that runs: its node unplugs it, and then it is gone. Until that it is
     /// nobody else's.
     @FalseWhenAbsent package var leaving: Bool
+    /// Whether the volume was created for this VM, and is deleted with it under `--rm`.
+    @FalseWhenAbsent package var anonymous = false
 
     /// Makes a mount.
     package init(volume: String, volumeID: VolumeID? = nil, path: String, readOnly: Bool = false) {
@@ -114,8 +119,12 @@ package struct VolumeMount: Hashable, Codable, Sendable {
         _leaving = FalseWhenAbsent(wrappedValue: false)
     }
 
-    /// Reads `NAME:PATH` or `NAME:PATH:ro`. Nil for anything else.
+    /// Reads `NAME:PATH[:ro]`, or `PATH` for an anonymous volume. Nil for anything else.
     package init?(_ text: String) {
+        if text.hasPrefix("/"), !text.utf8.contains(UInt8(ascii: ":")) {
+            self.init(volume: "", path: text)
+            return
+        }
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map { String($0) }
         guard parts.count == 2 || (parts.count == 3 && (parts[2] == "ro" || parts[2] == "rw")), !parts[0].isEmpty,
             !parts[1].isEmpty

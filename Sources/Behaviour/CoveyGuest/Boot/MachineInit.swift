@@ -100,13 +100,16 @@ package final class MachineInit: MachineDuties {
         try KernelParameters.set(configuration.runtime?.sysctls ?? [:])
         // The machine's purpose does not wait for it; an agent beside an init goes on with this loop.
         loop.after(.seconds(1)) { [weak self] in self?.tellFreeMemory() }
+        try GivenFiles.write(configuration.files)
+        do throws(SystemError) {
+            if let path = configuration.runtime?.dockerSocket { try GuestAccept.listen(at: .socket(path)) }
+            if configuration.runtime?.readOnlyRoot == true { try MountLayout.setRoot(readOnly: true) }
+        } catch { throw error.coveyError }
         switch configuration.purpose {
         case .program, .idle:
             role = .plain
-            try GivenFiles.write(configuration.files)
             return false
         case .imageInit(let path):
-            try GivenFiles.write(configuration.files)
             var settled = configuration
             settled.files = []
             try handOver(to: path, settled)
@@ -151,6 +154,10 @@ package final class MachineInit: MachineDuties {
             // They are of no use, and whoever waits for them notices by itself.
             agentLog("cannot reset connections inherited from the source VM: \(error)")
         }
+        // No process sees the root while it is writable, since all are frozen.
+        let isReadOnly = access("/", W_OK) != 0
+        if isReadOnly { attempt { () throws(SystemError) in try MountLayout.setRoot(readOnly: false) } }
+        defer { if isReadOnly { attempt { () throws(SystemError) in try MountLayout.setRoot(readOnly: true) } } }
         if !copy.isItself { try MachineIdentity.renew(copy.identity, patience: .seconds(3)) }
         isNews = true
     }

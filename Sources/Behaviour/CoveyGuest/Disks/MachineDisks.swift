@@ -47,11 +47,7 @@ enum MachineDisks {
             let line = "\(mount.serial) \(mount.path) virtiofs "
             let mounts = (try? readText("/proc/self/mounts")) ?? ""
             if mounts.split(separator: "\n").contains(where: { $0.hasPrefix(line) }) { return }
-            try makeFolder(mount.path, mode: 0o755)
-            let flags = COVEY_MOUNT_NO_DEV | (mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0)
-            try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-                try mountFileSystem(mount.serial, "virtiofs", mount.path, flags)
-            }
+            try putShare(mount)
         case .ext4:
             let device = try MachineBoot.awaitDisk(mount.serial)
             if mounted().contains(where: { $0.device == device && $0.path == mount.path }) { return }
@@ -61,6 +57,25 @@ enum MachineDisks {
             }
             guard !mount.readOnly else { return }
             attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: mount.path) }
+        }
+    }
+
+    /// The host serves a single file as a directory that holds it under a fixed name.
+    private static func putShare(_ mount: GuestMount) throws(SystemError) {
+        let staging = "/dev/.covey-share"
+        try makeFolder(staging)
+        try mountFileSystem(
+            mount.serial, "virtiofs", staging, COVEY_MOUNT_NO_DEV | (mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0))
+        defer {
+            _ = covey_unmount(staging, COVEY_UNMOUNT_DETACH)
+            _ = rmdir(staging)
+        }
+        let file = "\(staging)/\(COVEY_SERVED_FILE)"
+        let isFile = fileExists(file)
+        try makeFolder(isFile ? parentFolder(mount.path) : mount.path, mode: 0o755)
+        if !fileExists(mount.path) { _ = try openFile(mount.path, [.writeOnly, .create], mode: 0o644) }
+        try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
+            try mountFileSystem(isFile ? file : staging, nil, mount.path, COVEY_MOUNT_BIND)
         }
     }
 

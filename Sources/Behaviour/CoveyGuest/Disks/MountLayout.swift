@@ -34,6 +34,11 @@ enum MountLayout {
         }
     }
 
+    static func setRoot(readOnly: Bool) throws(SystemError) {
+        try mountFileSystem(
+            "none", nil, "/", COVEY_MOUNT_REMOUNT | COVEY_MOUNT_BIND | (readOnly ? COVEY_MOUNT_READ_ONLY : 0))
+    }
+
     /// Changes what is mounted at a path. If that is `/run`, the agent's files stay visible below it.
     static func changeMount(at path: String, _ change: () throws(SystemError) -> Void) throws(SystemError) {
         guard path == "/run" else { return try change() }

@@ -4,7 +4,7 @@ internal import Glibc
 
 /// Connects to what listens in the machine: a port of `127.0.0.1`, then of `::1`, or a Unix socket. Lives on the agent's
 /// loop.
-final class GuestDial {
+final class GuestDial: PendingConnection {
     private enum Address { case v4, v6 }
 
     private let endpoint: GuestEndpoint

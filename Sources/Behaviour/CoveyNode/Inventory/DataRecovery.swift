@@ -124,7 +124,7 @@ struct DataRecovery: Sendable {
             throw CoveyError(
                 .conflict, "it is a copy of snapshot \(other.metadata.name), which exists", remedy: "purge it")
         }
-        try Names.checkLabel(metadata.name, kind: "snapshot")
+        try Names.check(metadata.name, kind: "snapshot")
         try await requireImage(snapshot.spec.content.imageID)
         (snapshot.metadata, snapshot.status.node, snapshot.spec.deleting) = (metadata, node.id, false)
         _ = try await repositories.snapshots.add(snapshot)

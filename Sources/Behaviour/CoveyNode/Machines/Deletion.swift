@@ -47,6 +47,11 @@ struct Deletion {
         try vm.faults.reach("delete.folder")
         try await vm.store.remove(result: result)
         visits.forget(vm.id)
+        if machine.spec.removeWhenStopped {
+            for id in machine.spec.declaredVolumes.filter(\.anonymous).compactMap(\.volumeID) {
+                try await vm.store.discard(volume: id)
+            }
+        }
         try vm.faults.reach("delete.removed")
         try await operations.finishAfterDeletion()
     }

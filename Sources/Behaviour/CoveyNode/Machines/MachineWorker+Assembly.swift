@@ -26,6 +26,7 @@ extension MachineWorker {
         let suspend = SuspendJob(vm: vm, saved: saved, rollback: rollback)
         let capture = CaptureJob(
             vm, saved: saved, templates: templates, files: files, layers: layers, rollback: rollback, fork: fork,
+            volumes: ForkVolumes(vm: vm, gate: services.volumeGate),
             preflight: ForkPreflight(
                 vm: vm, saved: saved, drivers: drivers, layers: layers, memoryLeft: host.memoryLeft,
                 checkHost: host.preflight))

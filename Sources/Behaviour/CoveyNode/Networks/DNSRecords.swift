@@ -34,3 +34,12 @@ struct DNSRecords {
         return .changes(old: outdated.flatMap(\.value), new: outdated.keys.flatMap { local[$0] ?? [] })
     }
 }
+
+extension HostedInterface {
+    /// As DNS knows it while its VM is stopped, so that an alias leads only to VMs that run.
+    var withoutAliases: HostedInterface {
+        var interface = self
+        interface.aliases = []
+        return interface
+    }
+}

@@ -14,6 +14,10 @@ extension NetworkController {
         for index in network.hosts.indices where !network.hosts[index].names.contains(machine.hostname) {
             network.hosts[index].names.insert(machine.hostname, at: 0)
         }
+        for host in machine.spec.runtime?.extraHosts ?? [] {
+            guard let address = host.address ?? specs.first.map({ .v4($0.gateway) }) else { continue }
+            network.hosts.append(GuestHost(address, names: [host.name]))
+        }
         return network
     }
 

@@ -198,11 +198,11 @@ actor NetworkController {
         policies.update(with: try await tenants.policies())
         for machine in machines {
             await note(machine)
-            updateDNS(of: machine.metadata.id)
             if machine.status.hasRun, carried[machine.metadata.id] == nil {
                 carried[machine.metadata.id] = named[machine.metadata.id]
                 if machine.mayHaveForeignIdentity { isolatedMachines.insert(machine.metadata.id) }
             }
+            updateDNS(of: machine.metadata.id)
         }
         for machine in machines { generations["\(machine.metadata.id)"] = machine.metadata.generation }
         isSettled = true
@@ -249,7 +249,7 @@ actor NetworkController {
         await settleOrSay()
     }
 
-    private func updateDNS(of id: MachineID) { dns.set(carried[id] ?? named[id], of: id) }
+    private func updateDNS(of id: MachineID) { dns.set(carried[id] ?? named[id]?.map(\.withoutAliases), of: id) }
 
     private func note(_ machine: VirtualMachine) async {
         let id = machine.metadata.id

@@ -79,7 +79,8 @@ actor OverlayController {
                     HostedInterface(
                         key: InterfaceKey(machine: endpoint.machine, index: index), name: endpoint.name,
                         tenant: endpoint.tenant,
-                        network: network, mac: mac, address: address, address6: attachment.address6, owner: 0))
+                        network: network, mac: mac, address: address, address6: attachment.address6, owner: 0,
+                        aliases: attachment.aliases))
             }
         }
         await networks.changed(remote)

@@ -37,7 +37,7 @@ extension VirtualMachine {
                 tenant: metadata.tenant, network: network, mac: mac, address: address,
                 address6: attachment.address6, owner: owner, egress: spec.egress,
                 ports: index == 0 ? spec.ports : [], sends: spec.networkLimit,
-                receives: spec.networkLimit)
+                receives: spec.networkLimit, aliases: attachment.aliases)
         }
     }
 }

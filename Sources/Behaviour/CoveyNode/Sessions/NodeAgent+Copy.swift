@@ -58,7 +58,7 @@ extension VirtualMachine {
         }
         let disks = spec.volumes.map(\.path) + [spec.scratch?.path].compactMap { $0 }
         var mounts: [String] = disks + ["/dev", "/proc", "/sys"]
-        mounts += spec.shares.map(\.path)
+        mounts += spec.shares.map(\.path) + spec.unclaimedVolumes.map(\.path)
         if let runtime = spec.runtime { mounts += runtime.tmpfs.map(\.path) }
         let mount = mounts.filter { parts.starts(with: $0.split(separator: "/")) }.max { $0.count < $1.count }
         guard let mount, !disks.contains(mount) else { return }

@@ -23,7 +23,7 @@ extension NodeAgent {
         switch purpose {
         case .pack(let wish): try await withFileSession(worker, path: wish.path, body)
         case .unpack(let wish): try await withFileSession(worker, path: wish.path, body)
-        case .dial: try await body(try await worker.session(within: .seconds(60)).session)
+        case .dial, .accept: try await body(try await worker.session(within: .seconds(60)).session)
         }
     }
 
@@ -66,7 +66,7 @@ extension NodeAgent {
                     switch piece {
                     case .bytes(.standardOutput, _, let bytes): try await output(.bytes(bytes))
                     case .bytes(.standardError, _, let bytes):
-                        if case .dial = purpose { try await output(.end) }
+                        if purpose.isConnection { try await output(.end) }
                         if report.count < NodeAgent.longestReport { report += bytes }
                     case .dropped:
                         throw CoveyError(
@@ -82,8 +82,7 @@ extension NodeAgent {
             defer { group.cancelAll() }
             while let result = try await group.next() {
                 guard let (exit, report) = result else { continue }
-                if case .dial = purpose {
-                } else {
+                if !purpose.isConnection {
                     for note in CopyReport.read(report, in: "").notes { try await output(.note(note)) }
                 }
                 return (exit, report)
@@ -96,9 +95,18 @@ extension NodeAgent {
 }
 
 extension MachineStream {
+    fileprivate var isConnection: Bool {
+        switch self {
+        case .pack, .unpack: false
+        case .dial, .accept: true
+        }
+    }
+
     fileprivate var ability: GuestAbilities {
         switch self {
+        case .pack(let wish) where wish.staysOnFileSystem: .containers
         case .pack, .unpack: .copy
+        case .accept: .containers
         case .dial: .dial
         }
     }
@@ -107,13 +115,15 @@ extension MachineStream {
         switch self {
         case .pack(let wish):
             let task = CopyProgram.Task.pack(
-                path: wish.path, .init(followsLink: wish.followsLink, isExact: wish.isExact))
+                path: wish.path,
+                .init(followsLink: wish.followsLink, isExact: wish.isExact, staysOnFileSystem: wish.staysOnFileSystem))
             return .copy(arguments: task.arguments, user: wish.user)
         case .unpack(let wish):
             let task = CopyProgram.Task.unpack(
                 path: wish.path, .init(isExact: wish.isExact, isPlainArchive: wish.isPlainArchive))
             return .copy(arguments: task.arguments, user: wish.user)
         case .dial(let endpoint): return .dial(endpoint)
+        case .accept(let endpoint): return .accept(endpoint)
         }
     }
 
@@ -125,7 +135,7 @@ extension MachineStream {
             throw CoveyError(
                 .unavailable, "\(message) in \(machine)",
                 remedy: "check that a process listens on \(endpoint): covey vm ports \(machine)")
-        case (.dial, .exited), (.dial, .signalled):
+        case (.dial, .exited), (.dial, .signalled), (.accept, .exited), (.accept, .signalled):
             throw CoveyError(
                 .unavailable, "the connection was reset in \(machine)", remedy: "check the server's log in the VM",
                 retryable: false)

@@ -100,7 +100,8 @@ struct SavedMemory: Sendable {
         if let snapshot = try await snapshots.snapshot(origin.template) { return try await open(snapshot, machine) }
         let source = templates.directory(origin.template)
         let memory = try await templates.memory(of: origin.template)
-        let record = try await vm.pool.run { try source.read($0) }
+        var record = try await vm.pool.run { try source.read($0) }
+        try record.replaceVolumes(withThoseOf: machine)
         return KeptRun(source, record, memory, template: origin.template)
     }
 

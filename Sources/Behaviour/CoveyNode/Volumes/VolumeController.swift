@@ -129,7 +129,7 @@ final class VolumeController: Sendable {
             if let copied = try await ifFound({ try await library.volume(id) }) { return copied }
             gate.enter(source)
             defer { gate.leave(source) }
-            try await self.checkUnused(source)
+            if !gate.isSourcePaused(forCopy: volume.metadata.name) { try await self.checkUnused(source) }
             return try await library.copy(source, to: id) { stage, done, total, unit in
                 progress.report(
                     "\(id)", OperationStage(name: stage, state: .running, done: done, total: total, unit: unit))

@@ -10,8 +10,17 @@ package final class VolumeGate: Sendable {
     /// Volumes that a copy guest has mounted read-write. The store allows detaching them, as their VM is stopped.
     private let written = Mutex<Set<VolumeID>>([])
 
+    /// The names of new volumes whose source has a writer, which is paused until they are complete.
+    private let ofPaused = Mutex<Set<String>>([])
+
     /// A gate that nobody has entered.
     package init() {}
+
+    func setSourcePaused(_ isPaused: Bool, forCopy name: String) {
+        ofPaused.withLock { if isPaused { $0.insert(name) } else { $0.remove(name) } }
+    }
+
+    func isSourcePaused(forCopy name: String) -> Bool { ofPaused.withLock { $0.contains(name) } }
 
     /// A copy begins.
     func enter(_ id: VolumeID) { copied.withLock { $0[id, default: 0] += 1 } }

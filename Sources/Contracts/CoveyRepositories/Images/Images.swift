@@ -49,6 +49,50 @@ package struct Images: ResourceRepository {
         draft.expect(loaded.statusEntry)
     }
 
+    /// Gives a ready image a name; nil makes it untagged. The images that had the name become untagged. Idempotent.
+    package func rename(_ id: ImageID, to wanted: String?) async throws -> Image {
+        let name = wanted ?? ImageName.untagged("\(id)")
+        try Names.checkImage(name)
+        return try await core.settle("renaming image \(id)") {
+            let loaded = try await table.load(id)
+            if loaded.record.name == name { return loaded.resource }
+            var (draft, renamed) = (Draft(), [(loaded, name)])
+            func key(_ name: String) -> StoreKey { KeySpace.name(Image.kind, loaded.record.tenant, name) }
+            for case let spelling? in [name, ImageName.synonym(of: name)] {
+                guard let entry = try await core.store.get(key(spelling)), let other = ImageID(entry.text) else {
+                    draft.compares.append(.absent(key(spelling)))
+                    continue
+                }
+                draft.expect(entry)
+                if other != id { renamed.append((try await table.load(other), ImageName.untagged("\(other)"))) }
+            }
+            for (var image, new) in renamed {
+                try await checkRenamable(image.resource)
+                draft.expect(image.statusEntry)
+                if image.record.name != name { draft.delete(key(image.record.name)) }
+                draft.put(key(new), Array("\(image.record.id)".utf8))
+                image.record.name = new
+                image.record.generation += 1
+                draft.replace(image.specEntry, try Image.specFormat.encode(image.record, over: image.specEntry.value))
+            }
+            return try await core.store.transact(draft.transaction).succeeded ? table.load(id).resource : nil
+        }
+    }
+
+    private func checkRenamable(_ image: Image) async throws {
+        let name = image.metadata.name
+        guard image.status.state == .ready else {
+            throw CoveyError(
+                .conflict, "image \(name) is \(image.status.state.rawValue)",
+                remedy: "wait for it: covey image inspect \(name)")
+        }
+        guard try await core.store.get(KeySpace.shared(image.metadata.id)) == nil else {
+            throw CoveyError(
+                .conflict, "other tenants use the shared image \(name) by that name",
+                remedy: "end that first: covey image share --off \(name)")
+        }
+    }
+
     /// Takes back that an image is to be deleted; idempotent.
     package func keep(_ id: ImageID) async throws {
         _ = try await table.updateStatus(id) { status in

@@ -73,7 +73,15 @@ extension Images {
 
     /// One of those, by name or id. Errors: ``ErrorCode/notFound``.
     package func visible(to tenant: Tenant, _ reference: String) async throws -> Image {
-        try await table.visible(to: tenant, reference)
+        do { return try await table.visible(to: tenant, reference) } catch let error as CoveyError
+            where error.code == .notFound
+        {
+            guard let other = ImageName.synonym(of: reference),
+                let image = try await ifFound({ try await table.visible(to: tenant, other) }),
+                image.metadata.name == other
+            else { throw error }
+            return image
+        }
     }
 
     /// Lets every tenant use an image, or ends that. VMs that have it keep it.

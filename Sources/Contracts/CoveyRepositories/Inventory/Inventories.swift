@@ -133,7 +133,7 @@ package struct Inventories: Sendable {
 
     /// Stores the record of a volume whose data exists; idempotent. Errors: ``ErrorCode/conflict`` if its name is taken.
     package func add(_ volume: Volume) async throws {
-        try Names.checkLabel(volume.metadata.name, kind: "volume")
+        try Names.check(volume.metadata.name, kind: "volume")
         try await insert(volume)
     }
 

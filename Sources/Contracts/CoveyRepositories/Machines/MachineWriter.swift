@@ -102,11 +102,15 @@ package struct MachineWriter: Sendable {
 
     /// Creates a copy of this VM on the same node; idempotent for one request and name.
     package func createCopy(
-        of source: VirtualMachine, named name: String, for request: ForkRequest
+        of source: VirtualMachine, named name: String, for request: ForkRequest, volumes: [VolumeMount] = []
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
-        try await Machines(core).create(
+        var spec = MachineSpec.fork(of: source, request)
+        spec.volumes += volumes
+        // A request id has no room for the longest names.
+        let key = name.utf8.count < 64 ? name : RecordCoding.digest([Array(name.utf8)])
+        return try await Machines(core).create(
             try Tenant(source.metadata.tenant), name: name, labels: source.metadata.copiedLabels,
-            spec: MachineSpec.fork(of: source, request), node: node, requestID: "fork-\(request.template)-\(name)")
+            spec: spec, node: node, requestID: "fork-\(request.template)-\(key)")
     }
 
     /// Finishes and removes the node's record of a run; idempotent.
@@ -119,6 +123,13 @@ package struct MachineWriter: Sendable {
     /// Stores that the VM's task is about to start its command; idempotent. Returns when that was first stored.
     package func start(_ assignment: TaskAssignment) async throws -> Timestamp {
         try await fenced.speculate { try await TaskAttempts(core: $0).start(assignment, on: node) }
+    }
+
+    /// Deletes a volume that was created for this VM or its forks, unless it is gone or a VM has it.
+    package func discard(volume: VolumeID) async throws {
+        do {
+            _ = try await Volumes(unfenced).requestRemoval(volume, node: node, requestID: "discard-\(volume)")
+        } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { return }
     }
 
     /// Removes the VM's record, and gives its task's attempt a result; idempotent.

@@ -31,7 +31,7 @@ extension Machines {
         _ tenant: Tenant, _ name: String, _ labels: [String: String], _ spec: MachineSpec, _ node: NodeID?,
         _ ttl: Duration?
     ) throws(CoveyError) -> VirtualMachine {
-        try Names.checkLabel(name, kind: "vm")
+        try Names.check(name, kind: "vm")
         let metadata = Metadata(
             id: core.ids.next(VirtualMachine.self), name: name, tenant: tenant.description, labels: labels,
             createdAt: core.now())

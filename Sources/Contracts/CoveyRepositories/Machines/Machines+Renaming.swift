@@ -11,13 +11,13 @@ extension Machines {
     ///     name may be another machine's by then.
     ///   - name: The new name; the one that it has changes nothing.
     ///   - requestID: The caller's request id; a repeat with the same content returns the machine as it stands now.
-    /// - Throws: ``ErrorCode/invalid`` for a name that is no DNS label; ``ErrorCode/conflict`` where the name is taken,
+    /// - Throws: ``ErrorCode/invalid`` for a bad name; ``ErrorCode/conflict`` where the name is taken,
     ///   the machine is being deleted, or the request id was used for something else; ``ErrorCode/notFound``.
     @discardableResult
     package func rename(
         _ tenant: Tenant, _ reference: String, to name: String, requestID: String
     ) async throws -> VirtualMachine {
-        try Names.checkLabel(name, kind: "vm")
+        try Names.check(name, kind: "vm")
         try Request.check(requestID)
         let digest = RecordCoding.digest(["rename", reference, name].map { Array($0.utf8) })
         let text = tenant.description

@@ -20,16 +20,18 @@ package struct Machines: ResourceRepository {
     ///   - ttl: How long after it was made it is deleted; nil is never.
     ///   - requestID: The caller's request id; a repeat with the same content returns the first result.
     ///   - trace: See ``MachineStatus/trace``.
+    ///   - requested: The spec before the daemon chose ports and claims, by which a repeat is recognized.
     /// - Throws: ``ErrorCode/conflict`` where the name is taken, the request id was used for something else, or the
     ///   image is being deleted, an address or a port is taken;
     ///   ``ErrorCode/invalid`` for a bad name; ``ErrorCode/exhausted`` if the node has no uid slot or capacity left.
     package func create(
         _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: MachineSpec, node: NodeID?,
-        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String? = nil
+        ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String? = nil,
+        requested: MachineSpec? = nil
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         try await create(
             tenant, name: name, labels: labels, spec: spec, node: node, ttl: ttl, requestID: requestID, kind: kind,
-            trace: trace
+            trace: trace, requested: requested
         ) { _, _ in }
     }
 
@@ -37,12 +39,13 @@ package struct Machines: ResourceRepository {
     func create(
         _ tenant: Tenant, name: String, labels: [String: String], spec: MachineSpec, node: NodeID?,
         ttl: Duration? = nil, requestID: String, kind: OperationKind = .createMachine, trace: String?,
+        requested: MachineSpec? = nil,
         also: (MachineID, inout Draft) async throws -> Void
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         var machine = try make(tenant, name, labels, spec, node, ttl)
         machine.status.trace = trace
         // What names meant at the time of the first try does not make a repeat another request.
-        var asked = spec
+        var asked = requested ?? spec
         asked.imageID = nil
         asked.kernelID = nil
         asked.placement?.nodeID = nil
@@ -181,6 +184,11 @@ package struct Machines: ResourceRepository {
     /// Those of the ports that machines of a node keep others from publishing.
     package func claimed(_ ports: [PublishedPort], on node: NodeID) async throws -> Set<PublishedPort> {
         try await PortClaims(core).claimed(ports, on: node)
+    }
+
+    /// The VMs of a node that have these ports.
+    package func holders(of ports: [PublishedPort], on node: NodeID) async throws -> Set<MachineID> {
+        try await PortClaims(core).holders(of: ports, on: node)
     }
 
     /// Changes what was seen; the spec's revision stays. `change` has to be idempotent and may be called several times.

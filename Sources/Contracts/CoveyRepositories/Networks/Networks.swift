@@ -58,7 +58,7 @@ package struct Networks: ResourceRepository {
         _ tenant: Tenant, _ request: NetworkRequest, avoiding routed: [AddressBlock], _ repeatable: Request?,
         taken: (NetworkID) async throws -> Network
     ) async throws -> Network {
-        try Names.checkLabel(request.name, kind: "network")
+        try Names.check(request.name, kind: "network")
         guard request.name != Networks.noneName else {
             throw CoveyError(
                 .invalid, "the network name \(Networks.noneName) is reserved", remedy: "choose another name",

@@ -49,6 +49,15 @@ struct PortClaims: Sendable {
         return claimed
     }
 
+    func holders(of ports: [PublishedPort], on node: NodeID) async throws -> Set<MachineID> {
+        var holders: Set<MachineID> = []
+        for port in ports {
+            let entries = try await core.store.list(KeySpace.ports(node, port)).entries
+            holders.formUnion(entries.filter { excludes($0.key, port, node) }.compactMap { MachineID($0.text) })
+        }
+        return holders
+    }
+
     /// Whether a claim keeps a port of the same version from being had.
     private func excludes(_ claim: StoreKey, _ port: PublishedPort, _ node: NodeID) -> Bool {
         port.isOnEveryAddress || claim == KeySpace.portOnEveryAddress(node, port) || claim == KeySpace.port(node, port)

@@ -115,7 +115,7 @@ package struct Pools: ResourceRepository {
         _ pool: Pool, as name: String, _ claim: PoolClaim, boot: String?, requestID: String,
         also: (inout Loaded<VirtualMachine>, inout Draft) async throws -> Void
     ) async throws -> (machine: VirtualMachine, operation: Operation)? {
-        try Names.checkLabel(name, kind: "vm")
+        try Names.check(name, kind: "vm")
         try Request.check(requestID)
         let (id, tenant) = (pool.metadata.id, pool.metadata.tenant)
         let digest = RecordCoding.digest((["take", "\(id)", name] + claim.digestParts).map { Array($0.utf8) })

@@ -19,7 +19,7 @@ package struct Snapshots: ResourceRepository {
         of id: MachineID, name: String?, labels: [String: String] = [:], drivers: [DriverName], requestID: String
     ) async throws -> (snapshot: Snapshot, operation: Operation) {
         try Request.check(requestID)
-        if let name { try Names.checkLabel(name, kind: "snapshot") }
+        if let name { try Names.check(name, kind: "snapshot") }
         let kind = OperationKind.snapshotMachine
         let digest = try core.digest(kind, name ?? "", labels, id)
         let snapshot = core.ids.next(Snapshot.self)
@@ -68,7 +68,7 @@ package struct Snapshots: ResourceRepository {
 
     /// Errors: ``ErrorCode/conflict`` where a name is taken, ``ErrorCode/invalid`` for one that none can have.
     package func checkFree(_ tenant: Tenant, _ name: String) async throws {
-        try Names.checkLabel(name, kind: "snapshot")
+        try Names.check(name, kind: "snapshot")
         let key = KeySpace.name(Snapshot.kind, tenant.description, name)
         if try await core.store.get(key) != nil { throw table.nameTaken(name) }
     }

@@ -22,6 +22,7 @@ extension Volumes {
         return try await core.settle("attaching volume \(id)") {
             var loaded = try await machines.load(machine)
             let name = loaded.record.name
+            loaded.record.spec.unclaimedVolumes.removeAll { $0.volumeID == id || $0.path == wanted.path }
             let isNew = try loaded.record.spec.attach(wanted, to: name, limit: Volumes.limit)
             guard isNew else { return (try await volumes.load(id).resource, loaded.resource) }
             try loaded.record.spec.checkAvailability()

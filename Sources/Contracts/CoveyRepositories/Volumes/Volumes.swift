@@ -13,7 +13,7 @@ package struct Volumes: ResourceRepository {
         _ tenant: Tenant, name: String, labels: [String: String] = [:], spec: VolumeSpec, node: NodeID,
         requestID: String
     ) async throws -> (volume: Volume, operation: Operation) {
-        try Names.checkLabel(name, kind: "volume")
+        try Names.check(name, kind: "volume")
         let metadata = Metadata(
             id: core.ids.next(Volume.self), name: name, tenant: tenant.description, labels: labels,
             createdAt: core.now())
@@ -50,12 +50,30 @@ package struct Volumes: ResourceRepository {
         }
     }
 
+    /// The stopped VMs that will claim a volume at their start.
+    package func claimants(of id: VolumeID) async throws -> [VirtualMachine] {
+        guard let tenant = try await table.owner(id) else { return [] }
+        return try await machines.list(Tenant(tenant), labels: [:], mention: "\(id)").items.filter {
+            $0.spec.unclaimedVolumes.contains { $0.volumeID == id }
+        }
+    }
+
+    private func checkUndeclared(_ id: VolumeID) async throws {
+        guard let user = try await claimants(of: id).first?.metadata.name else { return }
+        let volume = try await table.load(id).record
+        throw CoveyError(
+            .conflict, "volume \(volume.name) is used by vm \(user)",
+            remedy: "remove it there first: covey vm set \(user) --no-volume \(volume.name)",
+            resource: ResourceReference("volume", volume.name))
+    }
+
     /// Marks a volume as to be deleted, with its operation, in one transaction.
     /// Errors: ``ErrorCode/conflict`` while a machine has it.
     package func requestRemoval(
         _ id: VolumeID, node: NodeID, requestID: String
     ) async throws -> (volume: Volume, operation: Operation) {
-        try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
+        try await checkUndeclared(id)
+        return try await request(.deleteVolume, on: id, node: node, requestID: requestID) { name, spec in
             if let user = spec.attachments.first {
                 throw CoveyError(
                     .conflict, "volume \(name) is attached to vm \(user.name)",

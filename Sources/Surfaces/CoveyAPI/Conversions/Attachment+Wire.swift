@@ -6,6 +6,7 @@ extension Covey_V1_NetworkAttachment {
     package init(_ model: NetworkAttachment) {
         self.init()
         network = model.network
+        aliases = model.aliases
         if let id = model.networkID { networkID = id.description }
         if let address = model.address { self.address = address.description }
         if let address6 = model.address6 { self.address6 = address6.description }
@@ -17,6 +18,7 @@ extension NetworkAttachment {
     /// The value of a message.
     package init(_ message: Covey_V1_NetworkAttachment) throws(CoveyError) {
         self.init(network: message.network)
+        aliases = message.aliases
         if message.hasNetworkID { networkID = try NetworkID(wire: message.networkID, "network_id") }
         if message.hasAddress { address = try IPv4Address(wire: message.address, "address") }
         if message.hasAddress6 { address6 = try IPv6Address(wire: message.address6, "address6") }

@@ -113,6 +113,7 @@ extension Covey_V1_LogsResponse {
         self.init()
         stream = model.stream.wire
         data = Data(model.bytes)
+        if let recorded = model.time { time = .init(recorded) }
     }
 }
 
@@ -120,5 +121,6 @@ extension LogChunk {
     /// The value of a message.
     package init(_ message: Covey_V1_LogsResponse) throws(CoveyError) {
         self.init(try LogStream(wire: message.stream, "stream"), [UInt8](message.data))
+        if message.hasTime { time = try Timestamp(message.time) }
     }
 }

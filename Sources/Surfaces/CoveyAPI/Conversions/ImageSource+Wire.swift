@@ -11,6 +11,7 @@ extension Covey_V1_ImageChoices {
         if let folder = model.workingDirectory { workingDirectory = folder }
         if let user = model.user { self.user = user }
         if let path = model.initPath { initPath = path }
+        if let json = model.layerConfiguration { layerConfiguration = json }
     }
 }
 
@@ -22,6 +23,7 @@ extension ImageChoices {
             command: message.hasCommand ? message.command.words : nil, environment: message.environment,
             workingDirectory: message.hasWorkingDirectory ? message.workingDirectory : nil,
             user: message.hasUser ? message.user : nil, initPath: message.hasInitPath ? message.initPath : nil)
+        if message.hasLayerConfiguration { layerConfiguration = message.layerConfiguration }
     }
 }
 

@@ -56,6 +56,10 @@ extension Covey_V1_MachineSpec {
         if let idle = model.idleStopMilliseconds { idleStopMilliseconds = idle }
         startAtBoot = model.startAtBoot
         nested = model.nested
+        if let limit = model.cpuLimit { cpuLimitMillis = limit.millis }
+        (claimsAtStart, forksVolumes, annotations) = (model.claimsAtStart, model.forksVolumes, model.annotations ?? [:])
+        unclaimedPorts = model.unclaimedPorts.map(\.description)
+        unclaimedVolumes = model.unclaimedVolumes.map { Covey_V1_VolumeMount($0) }
         suspends = model.suspends
         startsCold = model.startsCold
         onHostShutdown = model.onHostShutdown.wire
@@ -92,7 +96,7 @@ extension MachineSpec {
         if message.hasReadyProbe { readyProbe = try Probe(message.readyProbe, "spec.ready_probe") }
         files = try message.files.converted { file throws(CoveyError) in try MachineFile(file) }
         sshKeys = message.sshKeys
-        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasRuntime { runtime = try RuntimeOptions(message.runtime) }
         if message.hasPlacement { placement = try Placement(message.placement) }
         stopTimeoutMilliseconds = message.stopTimeoutMilliseconds
         restartRequest = message.restartRequest
@@ -113,6 +117,11 @@ extension MachineSpec {
         if message.hasIdleStopMilliseconds { idleStopMilliseconds = message.idleStopMilliseconds }
         startAtBoot = message.startAtBoot
         nested = message.nested
+        if message.hasCpuLimitMillis { cpuLimit = CPULimit(millis: message.cpuLimitMillis) }
+        if !message.annotations.isEmpty { annotations = message.annotations }
+        (claimsAtStart, forksVolumes) = (message.claimsAtStart, message.forksVolumes)
+        unclaimedPorts = try message.unclaimedPorts.ports("spec.unclaimed_ports")
+        unclaimedVolumes = try message.unclaimedVolumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
         suspends = message.suspends
         startsCold = message.startsCold
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "spec.on_host_shutdown")
@@ -163,6 +172,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         }
         noStart = model.noStart
         cold = model.cold
+        publishAll = model.publishesAll
         if let description = model.description { description_p = description }
         protected = model.protected
         if let health = model.health { self.health = Covey_V1_HealthCheck(health) }
@@ -170,6 +180,8 @@ extension Covey_V1_CreateVirtualMachineRequest {
         if let idle = model.idleStop { idleStop = Google_Protobuf_Duration(milliseconds: idle.wholeMilliseconds) }
         startAtBoot = model.startAtBoot
         nested = model.nested
+        if let limit = model.cpuLimit { cpuLimitMillis = limit.millis }
+        (claimsAtStart, forksVolumes, annotations) = (model.claimsAtStart, model.forksVolumes, model.annotations ?? [:])
         onHostShutdown = model.onHostShutdown.wire
     }
 }
@@ -208,7 +220,7 @@ extension MachineRequest {
             return file
         }
         sshKeys = message.sshKeys
-        if message.hasRuntime { runtime = RuntimeOptions(message.runtime) }
+        if message.hasRuntime { runtime = try RuntimeOptions(message.runtime) }
         if message.hasPlacement { placement = try Placement(message.placement) }
         if message.hasImageHealth { imageHealth = try HealthChange(message.imageHealth) }
         removeWhenStopped = message.removeWhenStopped
@@ -219,6 +231,7 @@ extension MachineRequest {
         }
         noStart = message.noStart
         cold = message.cold
+        publishesAll = message.publishAll
         if message.hasDescription_p { description = message.description_p }
         protected = message.protected
         if message.hasHealth { health = try HealthCheck(message.health, "health") }
@@ -226,6 +239,9 @@ extension MachineRequest {
         if message.hasIdleStop { idleStop = .milliseconds(try message.idleStop.milliseconds("idle_stop")) }
         startAtBoot = message.startAtBoot
         nested = message.nested
+        if message.hasCpuLimitMillis { cpuLimit = CPULimit(millis: message.cpuLimitMillis) }
+        if !message.annotations.isEmpty { annotations = message.annotations }
+        (claimsAtStart, forksVolumes) = (message.claimsAtStart, message.forksVolumes)
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
     }
 }

@@ -24,12 +24,15 @@ extension Covey_V1_RuntimeOptions {
         sysctls = model.sysctls ?? [:]
         if let signal = model.stopSignal { stopSignal = signal }
         noInit = model.noInit
+        extraHosts = model.extraHosts.map(\.description)
+        readOnlyRoot = model.readOnlyRoot
+        if let path = model.dockerSocket { dockerSocket = path }
     }
 }
 
 extension RuntimeOptions {
     /// The value of a message.
-    package init(_ message: Covey_V1_RuntimeOptions) {
+    package init(_ message: Covey_V1_RuntimeOptions) throws(CoveyError) {
         self.init()
         if message.hasUser { user = message.user }
         if message.hasWorkingDirectory { workingDirectory = message.workingDirectory }
@@ -39,5 +42,10 @@ extension RuntimeOptions {
         if !message.sysctls.isEmpty { sysctls = message.sysctls }
         if message.hasStopSignal { stopSignal = message.stopSignal }
         noInit = message.noInit
+        extraHosts = try message.extraHosts.converted { text throws(CoveyError) in
+            try ExtraHost(wire: text, "extra_hosts")
+        }
+        readOnlyRoot = message.readOnlyRoot
+        if message.hasDockerSocket { dockerSocket = message.dockerSocket }
     }
 }

@@ -67,6 +67,7 @@ extension Covey_V1_VolumeMount {
         path = model.path
         readOnly = model.readOnly
         leaving = model.leaving
+        anonymous = model.anonymous
     }
 }
 
@@ -78,6 +79,7 @@ extension VolumeMount {
             volumeID: message.hasVolumeID ? try VolumeID(wire: message.volumeID, "volume_id") : nil,
             path: message.path, readOnly: message.readOnly)
         leaving = message.leaving
+        anonymous = message.anonymous
     }
 }
 

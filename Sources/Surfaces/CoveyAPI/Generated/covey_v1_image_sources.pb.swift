@@ -141,6 +141,16 @@ package nonisolated struct Covey_V1_ImageChoices: Sendable {
   /// Clears the value of `initPath`. Subsequent reads from it will return its default value.
   package mutating func clearInitPath() {self._initPath = nil}
 
+  /// Keeps an uncompressed tar archive as the one layer of an OCI image, with this JSON object as its `config`.
+  package var layerConfiguration: String {
+    get {_layerConfiguration ?? String()}
+    set {_layerConfiguration = newValue}
+  }
+  /// Returns true if `layerConfiguration` has been explicitly set.
+  package var hasLayerConfiguration: Bool {self._layerConfiguration != nil}
+  /// Clears the value of `layerConfiguration`. Subsequent reads from it will return its default value.
+  package mutating func clearLayerConfiguration() {self._layerConfiguration = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -150,6 +160,7 @@ package nonisolated struct Covey_V1_ImageChoices: Sendable {
   fileprivate var _workingDirectory: String? = nil
   fileprivate var _user: String? = nil
   fileprivate var _initPath: String? = nil
+  fileprivate var _layerConfiguration: String? = nil
 }
 
 package nonisolated struct Covey_V1_ImageUpload: Sendable {
@@ -267,7 +278,7 @@ nonisolated extension Covey_V1_Words: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Covey_V1_ImageChoices: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ImageChoices"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entrypoint\0\u{1}command\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{3}init_path\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}entrypoint\0\u{1}command\0\u{1}environment\0\u{3}working_directory\0\u{1}user\0\u{3}init_path\0\u{3}layer_configuration\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -281,6 +292,7 @@ nonisolated extension Covey_V1_ImageChoices: SwiftProtobuf.Message, SwiftProtobu
       case 4: try { try decoder.decodeSingularStringField(value: &self._workingDirectory) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self._user) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self._initPath) }()
+      case 7: try { try decoder.decodeSingularStringField(value: &self._layerConfiguration) }()
       default: break
       }
     }
@@ -309,6 +321,9 @@ nonisolated extension Covey_V1_ImageChoices: SwiftProtobuf.Message, SwiftProtobu
     try { if let v = self._initPath {
       try visitor.visitSingularStringField(value: v, fieldNumber: 6)
     } }()
+    try { if let v = self._layerConfiguration {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -319,6 +334,7 @@ nonisolated extension Covey_V1_ImageChoices: SwiftProtobuf.Message, SwiftProtobu
     if lhs._workingDirectory != rhs._workingDirectory {return false}
     if lhs._user != rhs._user {return false}
     if lhs._initPath != rhs._initPath {return false}
+    if lhs._layerConfiguration != rhs._layerConfiguration {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -152,6 +152,19 @@ package enum Covey_V1_Images: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Rename" metadata.
+        package enum Rename: Sendable {
+            /// Request type for "Rename".
+            package typealias Input = Covey_V1_RenameImageRequest
+            /// Response type for "Rename".
+            package typealias Output = Covey_V1_Image
+            /// Descriptor for "Rename".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Images"),
+                method: "Rename",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Images" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Build.descriptor,
@@ -163,7 +176,8 @@ package enum Covey_V1_Images: Sendable {
             PullEntry.descriptor,
             Tag.descriptor,
             Prune.descriptor,
-            Share.descriptor
+            Share.descriptor,
+            Rename.descriptor
         ]
     }
 }
@@ -370,6 +384,24 @@ extension Covey_V1_Images {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ShareRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image>
+
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_RenameImageRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_Image` messages.
+        func rename(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_RenameImageRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image>
     }
 
     /// Service protocol for the "covey.v1.Images" service.
@@ -560,6 +592,24 @@ extension Covey_V1_Images {
             request: GRPCCore.ServerRequest<Covey_V1_ShareRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image>
+
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RenameImageRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_Image` message.
+        func rename(
+            request: GRPCCore.ServerRequest<Covey_V1_RenameImageRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image>
     }
 
     /// Simple service protocol for the "covey.v1.Images" service.
@@ -748,6 +798,24 @@ extension Covey_V1_Images {
             request: Covey_V1_ShareRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_Image
+
+        /// Handle the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_RenameImageRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_Image` to respond with.
+        func rename(
+            request: Covey_V1_RenameImageRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_Image
     }
 }
 
@@ -865,6 +933,17 @@ extension Covey_V1_Images.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Images.Method.Rename.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_RenameImageRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_Image>(),
+            handler: { request, context in
+                try await self.rename(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -975,6 +1054,17 @@ extension Covey_V1_Images.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image> {
         let response = try await self.share(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func rename(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_RenameImageRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_Image> {
+        let response = try await self.rename(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1108,6 +1198,19 @@ extension Covey_V1_Images.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image> {
         return GRPCCore.ServerResponse<Covey_V1_Image>(
             message: try await self.share(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func rename(
+        request: GRPCCore.ServerRequest<Covey_V1_RenameImageRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_Image> {
+        return GRPCCore.ServerResponse<Covey_V1_Image>(
+            message: try await self.rename(
                 request: request.message,
                 context: context
             ),
@@ -1351,6 +1454,29 @@ extension Covey_V1_Images {
         func share<Result>(
             request: GRPCCore.ClientRequest<Covey_V1_ShareRequest>,
             serializer: some GRPCCore.MessageSerializer<Covey_V1_ShareRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Image>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RenameImageRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RenameImageRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Image` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func rename<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RenameImageRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RenameImageRequest>,
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Image>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result
@@ -1713,6 +1839,40 @@ extension Covey_V1_Images {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Rename" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_RenameImageRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_RenameImageRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_Image` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func rename<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_RenameImageRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_RenameImageRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_Image>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Images.Method.Rename.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -2004,6 +2164,35 @@ extension Covey_V1_Images.ClientProtocol {
         try await self.share(
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ShareRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Image>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Rename" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_RenameImageRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rename<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_RenameImageRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.rename(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RenameImageRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_Image>(),
             options: options,
             onResponse: handleResponse
@@ -2340,6 +2529,39 @@ extension Covey_V1_Images.ClientProtocol {
             metadata: metadata
         )
         return try await self.share(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Rename" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a ready image a name, in place of its own. An image that had the name becomes untagged; VMs keep theirs.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func rename<Result>(
+        _ message: Covey_V1_RenameImageRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_Image>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_RenameImageRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.rename(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -123,7 +123,7 @@ package nonisolated struct Covey_V1_CreateNetworkRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// A DNS label.
+  /// Up to 128 letters, digits and _.-, starting with a letter or digit.
   package var name: String = String()
 
   package var labels: Dictionary<String,String> = [:]

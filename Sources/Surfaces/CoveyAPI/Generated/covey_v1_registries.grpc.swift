@@ -61,11 +61,25 @@ package enum Covey_V1_Registries: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Push" metadata.
+        package enum Push: Sendable {
+            /// Request type for "Push".
+            package typealias Input = Covey_V1_PushImageRequest
+            /// Response type for "Push".
+            package typealias Output = Covey_V1_PushImageResponse
+            /// Descriptor for "Push".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Registries"),
+                method: "Push",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Registries" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Pull.descriptor,
             Export.descriptor,
-            CheckLogin.descriptor
+            CheckLogin.descriptor,
+            Push.descriptor
         ]
     }
 }
@@ -145,6 +159,24 @@ extension Covey_V1_Registries {
             request: GRPCCore.StreamingServerRequest<Covey_V1_CheckLoginRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckLoginResponse>
+
+        /// Handle the "Push" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Uploads an OCI image to a registry.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_PushImageRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_PushImageResponse` messages.
+        func push(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_PushImageRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PushImageResponse>
     }
 
     /// Service protocol for the "covey.v1.Registries" service.
@@ -208,6 +240,24 @@ extension Covey_V1_Registries {
             request: GRPCCore.ServerRequest<Covey_V1_CheckLoginRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckLoginResponse>
+
+        /// Handle the "Push" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Uploads an OCI image to a registry.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_PushImageRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_PushImageResponse` message.
+        func push(
+            request: GRPCCore.ServerRequest<Covey_V1_PushImageRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_PushImageResponse>
     }
 
     /// Simple service protocol for the "covey.v1.Registries" service.
@@ -270,6 +320,24 @@ extension Covey_V1_Registries {
             request: Covey_V1_CheckLoginRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_CheckLoginResponse
+
+        /// Handle the "Push" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Uploads an OCI image to a registry.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_PushImageRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_PushImageResponse` to respond with.
+        func push(
+            request: Covey_V1_PushImageRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_PushImageResponse
     }
 }
 
@@ -310,6 +378,17 @@ extension Covey_V1_Registries.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Registries.Method.Push.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_PushImageRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_PushImageResponse>(),
+            handler: { request, context in
+                try await self.push(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -343,6 +422,17 @@ extension Covey_V1_Registries.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_CheckLoginResponse> {
         let response = try await self.checkLogin(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func push(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_PushImageRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_PushImageResponse> {
+        let response = try await self.push(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -389,6 +479,19 @@ extension Covey_V1_Registries.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_CheckLoginResponse> {
         return GRPCCore.ServerResponse<Covey_V1_CheckLoginResponse>(
             message: try await self.checkLogin(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func push(
+        request: GRPCCore.ServerRequest<Covey_V1_PushImageRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_PushImageResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_PushImageResponse>(
+            message: try await self.push(
                 request: request.message,
                 context: context
             ),
@@ -473,6 +576,29 @@ extension Covey_V1_Registries {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_CheckLoginResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_CheckLoginResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Push" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Uploads an OCI image to a registry.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_PushImageRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_PushImageRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_PushImageResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func push<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_PushImageRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_PushImageRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_PushImageResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PushImageResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -591,6 +717,40 @@ extension Covey_V1_Registries {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Push" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Uploads an OCI image to a registry.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_PushImageRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_PushImageRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_PushImageResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func push<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_PushImageRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_PushImageRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_PushImageResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PushImageResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Registries.Method.Push.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -677,6 +837,35 @@ extension Covey_V1_Registries.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_CheckLoginRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_CheckLoginResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Push" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Uploads an OCI image to a registry.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_PushImageRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func push<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_PushImageRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PushImageResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.push(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_PushImageRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_PushImageResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -777,6 +966,39 @@ extension Covey_V1_Registries.ClientProtocol {
             metadata: metadata
         )
         return try await self.checkLogin(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Push" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Uploads an OCI image to a registry.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func push<Result>(
+        _ message: Covey_V1_PushImageRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_PushImageResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_PushImageRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.push(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -80,6 +80,22 @@ package nonisolated struct Covey_V1_RuntimeOptions: Sendable {
   /// Whether the command is PID 1 of a PID namespace instead of running under an init.
   package var noInit: Bool = false
 
+  /// Entries of /etc/hosts, as NAME=ADDRESS. The address host-gateway is that of the first network's gateway.
+  package var extraHosts: [String] = []
+
+  /// Whether the root file system is mounted read-only.
+  package var readOnlyRoot: Bool = false
+
+  /// Where the guest has a socket of the Docker API. Only containers of that API are served.
+  package var dockerSocket: String {
+    get {_dockerSocket ?? String()}
+    set {_dockerSocket = newValue}
+  }
+  /// Returns true if `dockerSocket` has been explicitly set.
+  package var hasDockerSocket: Bool {self._dockerSocket != nil}
+  /// Clears the value of `dockerSocket`. Subsequent reads from it will return its default value.
+  package mutating func clearDockerSocket() {self._dockerSocket = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -88,6 +104,7 @@ package nonisolated struct Covey_V1_RuntimeOptions: Sendable {
   fileprivate var _workingDirectory: String? = nil
   fileprivate var _hostname: String? = nil
   fileprivate var _stopSignal: String? = nil
+  fileprivate var _dockerSocket: String? = nil
 }
 
 /// A file system in a VM's memory, empty at each boot.
@@ -133,7 +150,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -149,6 +166,9 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.sysctls) }()
       case 7: try { try decoder.decodeSingularStringField(value: &self._stopSignal) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.noInit) }()
+      case 9: try { try decoder.decodeRepeatedStringField(value: &self.extraHosts) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.readOnlyRoot) }()
+      case 11: try { try decoder.decodeSingularStringField(value: &self._dockerSocket) }()
       default: break
       }
     }
@@ -183,6 +203,15 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     if self.noInit != false {
       try visitor.visitSingularBoolField(value: self.noInit, fieldNumber: 8)
     }
+    if !self.extraHosts.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.extraHosts, fieldNumber: 9)
+    }
+    if self.readOnlyRoot != false {
+      try visitor.visitSingularBoolField(value: self.readOnlyRoot, fieldNumber: 10)
+    }
+    try { if let v = self._dockerSocket {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 11)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -195,6 +224,9 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     if lhs.sysctls != rhs.sysctls {return false}
     if lhs._stopSignal != rhs._stopSignal {return false}
     if lhs.noInit != rhs.noInit {return false}
+    if lhs.extraHosts != rhs.extraHosts {return false}
+    if lhs.readOnlyRoot != rhs.readOnlyRoot {return false}
+    if lhs._dockerSocket != rhs._dockerSocket {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

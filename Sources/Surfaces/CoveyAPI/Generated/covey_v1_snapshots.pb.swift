@@ -260,7 +260,7 @@ package nonisolated struct Covey_V1_CreateSnapshotRequest: Sendable {
   /// The VM's name or ID.
   package var machine: String = String()
 
-  /// A DNS label. Default: the VM's name with a number.
+  /// Default: the VM's name with a number.
   package var name: String {
     get {_name ?? String()}
     set {_name = newValue}

@@ -47,6 +47,9 @@ package nonisolated struct Covey_V1_PackRequest: Sendable {
   /// Includes full-precision timestamps and all extended attributes.
   package var exact: Bool = false
 
+  /// Leaves out the content of other file systems that are mounted below the path.
+  package var oneFileSystem: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -190,6 +193,9 @@ package nonisolated struct Covey_V1_DialStart: Sendable {
     set {endpoint = .socket(newValue)}
   }
 
+  /// Listens at the endpoint in the VM, and takes its next connection. The listener lasts until the VM stops.
+  package var accept: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Endpoint: Equatable, Sendable {
@@ -279,7 +285,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_PackRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PackRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}path\0\u{1}user\0\u{3}follow_link\0\u{1}exact\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}path\0\u{1}user\0\u{3}follow_link\0\u{1}exact\0\u{3}one_file_system\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -293,6 +299,7 @@ nonisolated extension Covey_V1_PackRequest: SwiftProtobuf.Message, SwiftProtobuf
       case 4: try { try decoder.decodeSingularStringField(value: &self.user) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.followLink) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.exact) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.oneFileSystem) }()
       default: break
       }
     }
@@ -317,6 +324,9 @@ nonisolated extension Covey_V1_PackRequest: SwiftProtobuf.Message, SwiftProtobuf
     if self.exact != false {
       try visitor.visitSingularBoolField(value: self.exact, fieldNumber: 6)
     }
+    if self.oneFileSystem != false {
+      try visitor.visitSingularBoolField(value: self.oneFileSystem, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -327,6 +337,7 @@ nonisolated extension Covey_V1_PackRequest: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.user != rhs.user {return false}
     if lhs.followLink != rhs.followLink {return false}
     if lhs.exact != rhs.exact {return false}
+    if lhs.oneFileSystem != rhs.oneFileSystem {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -538,7 +549,7 @@ nonisolated extension Covey_V1_UnpackResponse: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_DialStart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DialStart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}port\0\u{1}socket\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}port\0\u{1}socket\0\u{1}accept\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -564,6 +575,7 @@ nonisolated extension Covey_V1_DialStart: SwiftProtobuf.Message, SwiftProtobuf._
           self.endpoint = .socket(v)
         }
       }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.accept) }()
       default: break
       }
     }
@@ -591,6 +603,9 @@ nonisolated extension Covey_V1_DialStart: SwiftProtobuf.Message, SwiftProtobuf._
     }()
     case nil: break
     }
+    if self.accept != false {
+      try visitor.visitSingularBoolField(value: self.accept, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -598,6 +613,7 @@ nonisolated extension Covey_V1_DialStart: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs.tenant != rhs.tenant {return false}
     if lhs.name != rhs.name {return false}
     if lhs.endpoint != rhs.endpoint {return false}
+    if lhs.accept != rhs.accept {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -243,7 +243,7 @@ package nonisolated struct Covey_V1_CreateVolumeRequest: Sendable {
 
   package var requestID: String = String()
 
-  /// A DNS label.
+  /// Up to 128 letters, digits and _.-, starting with a letter or digit.
   package var name: String = String()
 
   package var labels: Dictionary<String,String> = [:]
@@ -363,7 +363,7 @@ package nonisolated struct Covey_V1_SnapshotVolumeRequest: Sendable {
   /// The source volume.
   package var name: String = String()
 
-  /// The new volume's name, a DNS label.
+  /// The new volume's name.
   package var snapshot: String = String()
 
   package var labels: Dictionary<String,String> = [:]

@@ -195,16 +195,41 @@ package struct ImageClient: ServiceClient {
         }
     }
 
-    /// An image of layers as an OCI layout in one tar, piece by piece.
+    /// An image of layers as an OCI layout in one tar, or one blob of it, piece by piece.
     package func export(
-        _ name: String, output: @escaping @Sendable ([UInt8]) async throws -> Void
+        _ name: String, as reference: String? = nil, blob: String? = nil,
+        output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {
-        let request = Covey_V1_ExportImageRequest.with { ($0.tenant, $0.name) = (tenant, name) }
+        let request = Covey_V1_ExportImageRequest.with {
+            ($0.tenant, $0.name) = (tenant, name)
+            if let reference { $0.reference = reference }
+            if let blob { $0.blob = blob }
+        }
         try await client.once {
             try await registries.export(request, options: streamOptions) { response in
                 for try await part in response.messages { try await output([UInt8](part.data)) }
             }
         }
+    }
+
+    /// Gives an image a name in place of its own, and takes it from the image that had it. Nil untags the image.
+    @discardableResult
+    package func rename(_ image: Image, to name: String?) async throws -> Image {
+        let request = Covey_V1_RenameImageRequest.with {
+            ($0.tenant, $0.image, $0.name) = (tenant, "\(image.metadata.id)", name ?? "")
+        }
+        return try await client.repeatable { try Image(try await rpc.rename(request, options: options)) }
+    }
+
+    /// Uploads an image that has layers to a registry. Returns the manifest's digest.
+    package func push(_ image: Image, to reference: String, plainHTTP: Bool = false, credentials: RegistryCredentials?)
+        async throws -> String
+    {
+        let request = Covey_V1_PushImageRequest.with {
+            ($0.tenant, $0.name, $0.reference, $0.plainHTTP) = (tenant, "\(image.metadata.id)", reference, plainHTTP)
+            if let credentials { $0.credentials = .init(credentials) }
+        }
+        return try await client.repeatable { try await registries.push(request, options: streamOptions).digest }
     }
 
     /// Asks a registry, through the daemon, whether it takes credentials. Errors: ``ErrorCode/unauthenticated``.

@@ -70,6 +70,13 @@ package struct OperationClient: ServiceClient {
         }
     }
 
+    /// Waits for a mutation's operation, if it has one. Returns the subject as it was when the mutation was stored.
+    @discardableResult
+    package func complete<Subject>(_ mutation: Mutation<Subject>) async throws -> Subject {
+        if let operation = mutation.operation { try await finish(operation) }
+        return mutation.subject
+    }
+
     /// Asks for an operation to be taken back.
     package func cancel(_ id: String, requestID: String = CoveyClient.requestID()) async throws -> Operation {
         // Somebody who interrupts a command does not want to wait for the daemon to come back.

@@ -25,6 +25,7 @@ package struct StreamClient: ServiceClient {
         message.user = wish.user ?? ""
         message.followLink = wish.followsLink
         message.exact = wish.isExact
+        message.oneFileSystem = wish.staysOnFileSystem
         try await client.once { [request = message] in
             try await rpc.pack(request, options: streamOptions) { response in
                 for try await piece in response.messages {
@@ -72,13 +73,17 @@ package struct StreamClient: ServiceClient {
 
     /// Connects to what listens in a machine, and returns when both directions have ended. `input` waits for bytes to
     /// send; nil ends that direction. Errors: ``ErrorCode/unavailable`` where nobody listens.
+    ///
+    /// - Parameter accepts: Whether to listen there instead, and take the next connection.
     package func dial(
-        _ name: String, _ endpoint: GuestEndpoint, input: @escaping @Sendable () async throws -> [UInt8]?,
+        _ name: String, _ endpoint: GuestEndpoint, accepts: Bool = false,
+        input: @escaping @Sendable () async throws -> [UInt8]?,
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
         var message = Covey_V1_DialRequest()
         message.start.tenant = tenant
         message.start.name = name
+        message.start.accept = accepts
         switch endpoint {
         case .port(let port): message.start.port = UInt32(port)
         case .socket(let path): message.start.socket = path

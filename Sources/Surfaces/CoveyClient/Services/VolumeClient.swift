@@ -49,6 +49,15 @@ package struct VolumeClient: ServiceClient {
         return try await client.repeatable { try mutation(try await rpc.delete(request, options: options)) }
     }
 
+    /// Deletes the anonymous volumes of a VM that is gone, except those that another VM uses.
+    package func deleteAnonymous(of machine: VirtualMachine) async throws {
+        for id in machine.spec.declaredVolumes.filter(\.anonymous).compactMap(\.volumeID) {
+            do { try await client.operations.complete(delete("\(id)")) } catch let error as CoveyError
+                where error.code == .conflict || error.code == .notFound
+            { continue }
+        }
+    }
+
     /// Asks for a volume to grow.
     package func resize(
         _ name: String, to size: ByteCount, requestID: String = CoveyClient.requestID()

@@ -55,6 +55,14 @@ package struct Caller: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension Caller {
+    /// See ``OuterCaller/guest``.
+    static var guest: Caller {
+        var rights = Rights()
+        rights.permissions[.standard] = Set(
+            Permission.Kind.workloads.flatMap { kind in kind.verbs.map { Permission(kind, $0) } })
+        return Caller("guest:\(Tenant.standard)", rights: rights)
+    }
+
     /// The caller of the call that is being answered. Outside of one, the daemon acts for itself.
     static var acting: Caller { current ?? Caller(uid: 0) }
 }

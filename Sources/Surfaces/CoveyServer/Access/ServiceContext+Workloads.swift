@@ -65,8 +65,9 @@ extension ServiceContext {
             else { continue }
             users.append(("vm \(machine.metadata.name)", machine.spec))
         }
-        for (name, spec) in users where spec.volumes.contains(where: { $0.volumeID == id && (writes || !$0.readOnly) })
-        {
+        users += try await repositories.volumes.claimants(of: id).map { ("vm \($0.metadata.name)", $0.spec) }
+        for (name, spec) in users
+        where spec.declaredVolumes.contains(where: { $0.volumeID == id && (writes || !$0.readOnly) }) {
             try checkUse(of: spec, "volume \(volume.metadata.name) of \(name)", in: tenant)
         }
     }

@@ -19,8 +19,9 @@ extension MachineSpec {
     var hostPermissions: [SpecPermission] {
         var needed: [SpecPermission] = []
         if !shares.isEmpty { needed.append(.init(.hostShare, for: "a directory of the host")) }
+        if runtime?.dockerSocket != nil { needed.append(.init(.hostShare, for: "the Docker socket")) }
         let free = Permission.tenantPorts
-        if let port = hostPorts.first(where: { !free.contains($0.hostPort) }) {
+        if let port = (hostPorts + unclaimedPorts).first(where: { $0.hostPort != 0 && !free.contains($0.hostPort) }) {
             let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"
             needed.append(.init(.hostPort, for: "host port \(port.hostPort)", remedy: remedy))
         }
@@ -34,7 +35,7 @@ extension MachineSpec {
     /// What creating a VM with it needs, beyond `vm:create`.
     var creationPermissions: [SpecPermission] {
         var needed = hostPermissions
-        if !volumes.isEmpty { needed.append(.init(.volume, for: "attaching a volume")) }
+        if !declaredVolumes.isEmpty { needed.append(.init(.volume, for: "attaching a volume")) }
         if networks.contains(where: { $0.network != Networks.defaultName }) {
             needed.append(.init(.network, for: "joining a network"))
         }

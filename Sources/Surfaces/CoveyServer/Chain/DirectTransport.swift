@@ -29,10 +29,12 @@ final class DirectTransport: ServerTransport {
 struct FrontEndAPI: InProcessAPI {
     let local = DirectTransport()
     let remote = DirectTransport()
+    let guest = DirectTransport()
 
     func handle(_ stream: Stream, for caller: OuterCaller) async {
         let (transport, peer, identity): (DirectTransport, String, [String: String])
         switch caller {
+        case .guest: (transport, peer, identity) = (guest, "unix:", [:])
         case .local(let uid, let gid, let groups):
             let rights = HostRights(uid: uid, gid: gid, groups: groups)
             (transport, peer, identity) = (

@@ -39,6 +39,8 @@ extension Covey_V1_PullImageEntryRequest: NamedMessage {}
 extension Covey_V1_TagImageRequest: MutationMessage {}
 extension Covey_V1_TagImageRequest: NamedMessage {}
 extension Covey_V1_PruneImagesRequest: MutationMessage {}
+extension Covey_V1_RenameImageRequest: MutationMessage {}
+extension Covey_V1_RenameImageRequest: NamedMessage {}
 extension Covey_V1_GetKernelRequest: TenantMessage {}
 extension Covey_V1_GetKernelRequest: NamedMessage {}
 extension Covey_V1_ListKernelsRequest: TenantMessage {}
@@ -82,6 +84,8 @@ extension Covey_V1_PullImageRequest: NamedMessage {}
 extension Covey_V1_ExportImageRequest: TenantMessage {}
 extension Covey_V1_ExportImageRequest: NamedMessage {}
 extension Covey_V1_CheckLoginRequest: TenantMessage {}
+extension Covey_V1_PushImageRequest: TenantMessage {}
+extension Covey_V1_PushImageRequest: NamedMessage {}
 extension Covey_V1_CreateSnapshotRequest: MutationMessage {}
 extension Covey_V1_CreateSnapshotRequest: NamedMessage {}
 extension Covey_V1_GetSnapshotRequest: TenantMessage {}

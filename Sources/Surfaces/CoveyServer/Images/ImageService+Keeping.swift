@@ -22,6 +22,20 @@ extension ImageService {
             labels: request.labels, requestID: request.requestID, node: image.status.node)
     }
 
+    package func rename(request: Covey_V1_RenameImageRequest, context call: ServerContext) async throws
+        -> Covey_V1_Image
+    {
+        let image = try await image(request.tenant, request.image)
+        try image.metadata.checkOwner(request.tenant, "image")
+        guard !ImageName.isUntagged(request.name) else {
+            throw CoveyError(
+                .invalid, "the name \(request.name) is reserved", remedy: "use an empty name to untag an image")
+        }
+        return Covey_V1_Image(
+            try await context.repositories.images.rename(
+                image.metadata.id, to: request.name.isEmpty ? nil : request.name))
+    }
+
     package func prune(
         request: Covey_V1_PruneImagesRequest, context call: ServerContext
     ) async throws -> Covey_V1_PruneImagesResponse {
@@ -46,7 +60,7 @@ struct ImagePruning: Sendable {
 
     init(_ context: ServiceContext) { self.context = context }
 
-    /// Images that could not be made; with `all`, also those that nothing uses and that can be pulled again.
+    /// Failed and unused untagged images; with `all`, also those that nothing uses and that can be pulled again.
     ///
     /// - Parameter tenant: Nil is all.
     /// - Throws: ``ErrorCode/corrupt`` where records cannot be read: they may need any image.
@@ -64,7 +78,7 @@ struct ImagePruning: Sendable {
             guard uses.users[image.metadata.id] == nil else { return false }
             switch image.status.state {
             case .failed: return true
-            case .ready: return all && image.spec.isPulled
+            case .ready: return all && image.spec.isPulled || ImageName.isUntagged(image.metadata.name)
             case .pending, .building, .deleting: return false
             }
         }

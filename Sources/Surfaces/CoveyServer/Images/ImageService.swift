@@ -17,6 +17,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
             RPC("PullEntry", .tenant((.image, .create)), .post("catalog/pull")),
             RPC("Delete", .tenant((.image, .delete)), .delete("images/{name}")),
             RPC("Tag", .tenant((.image, .create), (.image, .read)), .post("images/{image}/tag")),
+            RPC("Rename", .tenant((.image, .create), (.image, .delete)), .post("images/{image}/rename")),
             RPC("Prune", .tenant((.image, .delete)), .post("prune/images")),
             RPC("Share", .cluster((.image, .change)), .post("images/{name}/share")),
         ], models: [ModelForm(Covey_V1_Image.self, Image.init), ModelForm(Covey_V1_PrunedItem.self, PrunedItem.init)])

@@ -13,6 +13,7 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol, APISe
         [
             RPC("Pull", .tenant((.image, .create)), .post("images")),
             RPC("Export", .tenant((.image, .use)), .get("images/{name}/export", .download)),
+            RPC("Push", .tenant((.image, .use)), .post("images/{name}/push")),
             RPC("CheckLogin", .tenant((.image, .use)), .post("registries/check-login")),
         ])
 
@@ -70,17 +71,41 @@ package struct RegistryService: Covey_V1_Registries.SimpleServiceProtocol, APISe
         request: Covey_V1_ExportImageRequest, response: RPCWriter<Covey_V1_ExportImageResponse>,
         context call: ServerContext
     ) async throws {
-        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify an image") }
-        let image = try await context.repositories.images.visible(to: try Tenant(named: request.tenant), request.name)
+        var (origin, node) = try await layers(request.tenant, request.name)
+        if request.hasReference {
+            origin.reference = request.reference.isEmpty ? "" : try ImageReference(request.reference).canonical
+        }
+        if request.hasBlob {
+            guard origin.blobs.contains(request.blob) else { throw CoveyError.notFound("blob", request.blob) }
+            if node != context.settings.node { try await context.repositories.nodes.require(.containers) }
+        }
+        try await context.gateway.export(on: node, origin, blob: ContentDigest(request.blob)) { bytes in
+            try await response.write(.with { $0.data = Data(bytes) })
+        }
+    }
+
+    package func push(request: Covey_V1_PushImageRequest, context call: ServerContext) async throws
+        -> Covey_V1_PushImageResponse
+    {
+        let (origin, node) = try await layers(request.tenant, request.name)
+        let target = RegistryPull(
+            reference: try ImageReference(request.reference).canonical, plainHTTP: request.plainHTTP,
+            reach: try await context.reach(in: Tenant(named: request.tenant)))
+        try await context.gateway.push(
+            on: node, origin, to: target, request.hasCredentials ? RegistryCredentials(request.credentials) : nil)
+        return .with { $0.digest = origin.manifestDigest }
+    }
+
+    /// An image's blobs, and the node that has them.
+    private func layers(_ tenant: String, _ name: String) async throws -> (ImageOrigin, NodeID) {
+        let image = try await ImageService(context: context).image(tenant, name)
         let resource = ResourceReference("image", image.metadata.name)
         guard let origin = image.status.origin else {
             throw CoveyError(
                 .unsupported, "\(resource) has no layers",
-                remedy: "only images from registries and image archives can be exported", resource: resource)
+                remedy: "use covey image export or covey image push, which convert it first", resource: resource)
         }
-        try await context.gateway.export(on: image.status.node ?? context.settings.node, origin) { bytes in
-            try await response.write(.with { $0.data = Data(bytes) })
-        }
+        return (origin, image.status.node ?? context.settings.node)
     }
 
     package func checkLogin(

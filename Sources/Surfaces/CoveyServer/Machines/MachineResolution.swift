@@ -21,6 +21,7 @@ struct MachineResolution: Sendable {
         _ request: MachineRequest, _ routing: MachineRouting, tenant: Tenant, requestID: String
     ) async throws -> MachineSpec {
         var spec = try await context.validation(on: routing.target).spec(request)
+        if spec.hasContainerOptions { try await context.repositories.nodes.require(.containers) }
         let shares = try shares(request.shares)
         if let target = routing.target {
             // A node that has not registered yet refuses by itself what it cannot run.
@@ -43,8 +44,15 @@ struct MachineResolution: Sendable {
             if let change = request.imageHealth { spec.health = try change.applied(to: spec.health) }
         }
         spec.networks = try await networks(request, tenant: tenant)
-        let isLocal = routing.target == context.settings.node
-        try await checkFree(isLocal ? spec.ports : [], cluster: spec.clusterPorts)
+        if request.publishesAll, !spec.networks.isEmpty, let image {
+            spec.ports += image.status.configuration.exposedPorts.compactMap { PublishedPort($0) }.filter { exposed in
+                exposed.hostPort == 0
+                    && !spec.ports.contains { $0.guestPort == exposed.guestPort && $0.transport == exposed.transport }
+            }
+            try PublishedPort.check(spec.hostPorts)
+        }
+        let checksPorts = routing.target == context.settings.node && !spec.claimsAtStart
+        try await checkFree(checksPorts ? spec.ports.filter { $0.hostPort != 0 } : [], cluster: spec.clusterPorts)
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
         spec.imageID = image?.metadata.id
@@ -95,7 +103,7 @@ struct MachineResolution: Sendable {
         for byte in requestID.utf8 { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01b3 }
         let tail = String(hash & 0xFFFF_FFFF, radix: 36)
         let name = "\(label.isEmpty ? "vm" : label)-\(tail)"
-        try Names.checkLabel(name, kind: "vm")
+        try Names.check(name, kind: "vm")
         return name
     }
 

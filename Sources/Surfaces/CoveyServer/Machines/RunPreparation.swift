@@ -2,6 +2,7 @@ internal import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
 internal import CoveySystem
+internal import Crypto
 internal import GRPCCore
 internal import SwiftProtobuf
 
@@ -24,6 +25,12 @@ struct RunPreparation: Sendable {
         var request = original
         (request.steps, request.tenant) = (RunSteps(), "\(tenant)")
         if steps.command != nil { request.clearProgram() }
+        let seed = context.requestID(request.requestID)
+        for (index, mount) in request.volumes.enumerated() where steps.createsVolumes && mount.volume.isEmpty {
+            // A repeat of the request finds the same volume.
+            request.volumes[index].volume = SHA256.hash(data: Array("\(seed) \(mount.path)".utf8)).hexadecimal
+            request.volumes[index].anonymous = true
+        }
         let missing = steps.createsVolumes ? try await missingVolumes(of: request) : []
         var trial = request
         trial.dryRun = true
@@ -44,7 +51,10 @@ struct RunPreparation: Sendable {
             if !program.arguments.isEmpty { request.program = program }
         }
         for name in missing where !request.dryRun {
-            try await provideVolume(name, on: MachineRequest(request).placement.node)
+            let isAnonymous = request.volumes.contains { $0.volume == name && $0.anonymous }
+            try await provideVolume(
+                name, labels: isAnonymous ? [Volume.anonymousLabel: ""] : [:],
+                on: MachineRequest(request).placement.node)
         }
         return request
     }
@@ -61,7 +71,7 @@ struct RunPreparation: Sendable {
         where try await ifFound({ try await context.repositories.volumes.get(tenant, name) })?.status.state.isAwaited
             != false
         {
-            try Names.checkLabel(name, kind: "volume")
+            try Names.check(name, kind: "volume")
             missing.append(name)
         }
         return missing
@@ -97,17 +107,17 @@ struct RunPreparation: Sendable {
     }
 
     /// An existing volume is only awaited: it may be named by its id, which a new volume of that name would shadow.
-    private func provideVolume(_ name: String, on node: String?) async throws {
+    private func provideVolume(_ name: String, labels: [String: String], on node: String?) async throws {
         let repositories = context.repositories
         guard let volume = try await ifFound({ try await repositories.volumes.get(tenant, name) }) else {
-            return try await finish(createVolume(name, on: node))
+            return try await finish(createVolume(name, labels: labels, on: node))
         }
         if let creation = try await repositories.operations.latest(.createVolume, target: "\(volume.metadata.id)") {
             try await finish(creation)
         }
     }
 
-    private func createVolume(_ name: String, on node: String?) async throws -> Operation {
+    private func createVolume(_ name: String, labels: [String: String], on node: String?) async throws -> Operation {
         let request = Covey_V1_CreateVolumeRequest.with { ($0.tenant, $0.name) = ("\(tenant)", name) }
         return try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
             var host = context.settings.node
@@ -121,7 +131,8 @@ struct RunPreparation: Sendable {
                 }
             }
             return try await context.repositories.volumes.create(
-                tenant, name: name, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4), node: host,
+                tenant, name: name, labels: labels, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4),
+                node: host,
                 requestID: context.requestID("")
             ).operation
         }

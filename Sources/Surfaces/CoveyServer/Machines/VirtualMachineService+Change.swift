@@ -14,16 +14,21 @@ extension VirtualMachineService {
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
         if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
+        if change.networks?.contains(where: { !$0.aliases.isEmpty }) == true {
+            try await context.repositories.nodes.require(.containers)
+        }
         try await context.preferNode(of: machine)
         let validation = try await context.validation(on: machine.status.node)
         try validation.check(change)
         if let disk = change.disk { try await context.checkResize(of: machine, to: disk) }
         let (resolution, tenant) = (MachineResolution(context), try Tenant(named: request.tenant))
         let asked = change.fingerprint
+        change.publish = try await MachineClaims(context: context).choosingFree(change.publish, on: machine.status.node)
         change.life = context.repositories.machines.resolved(change.life)
         if let networks = change.networks { change.networks = try await resolution.networks(networks, tenant: tenant) }
         change.attach = try await resolution.volumes(change.attach, tenant: tenant).map { mount in
             var mount = mount
+            mount.anonymous = false
             mount.path = MachineValidation.plain(mount.path)
             return mount
         }
@@ -67,7 +72,7 @@ extension VirtualMachineService {
         request: Covey_V1_CloneVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let source = try await machine(request.tenant, request.name)
-        try Names.checkLabel(request.newName, kind: "vm")
+        try Names.check(request.newName, kind: "vm")
         let clone = MachineClone(of: source)
         try await context.checkCopy(clone.spec, in: try Tenant(named: request.tenant))
         // Whether the source stands still is checked where the copy is made; a repeat comes when it may run again.

@@ -12,12 +12,18 @@ extension VirtualMachineService {
             wished: request.hasNewName ? request.newName : nil)
         let source = try await machine(request.tenant, request.name)
         try await context.checkCopy(MachineClone(of: source).spec, in: try Tenant(named: request.tenant))
+        if source.spec.forksVolumes {
+            for verb in [Permission.Verb.create, .use] {
+                try Caller.acting.require(
+                    Permission(.volume, verb), in: Tenant(named: request.tenant), for: "copying the VM's volumes")
+            }
+        }
         // Whether it can be forked is checked where that is asked for; a repeat comes when it may not be so any more.
         let asked = try await context.repositories.machines.fork(
             source.metadata.id, names, drivers: try await context.forkingDrivers(source),
             requestID: context.requestID(request.requestID))
         var answer = mutation(asked.machine, asked.operation)
-        answer.left = MachineClone(of: asked.machine).left
+        answer.left = MachineClone(of: asked.machine, copiesVolumes: source.spec.forksVolumes).left
         return answer
     }
 }

@@ -57,6 +57,9 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         routing.pin(&spec)
         try await routing.checkVolumes(of: spec)
         let name = try wish.name ?? MachineResolution.name(image: wish.image, requestID: requestID)
+        let requested = spec
+        spec = try await MachineClaims(context: context).settled(
+            spec, in: tenant, on: routing.target, dryRun: request.dryRun)
         if request.dryRun {
             let planned = try await context.repositories.machines.plan(
                 tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce, ttl: wish.ttl)
@@ -68,7 +71,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         }
         let made = try await context.repositories.machines.create(
             tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce,
-            ttl: wish.ttl, requestID: requestID, trace: ObservedCall.traceparent)
+            ttl: wish.ttl, requestID: requestID, trace: ObservedCall.traceparent, requested: requested)
         return mutation(
             made.machine.status.node == nil ? try await routing.decided(made.machine) : made.machine, made.operation)
     }
@@ -191,6 +194,11 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         _ body: @escaping @Sendable (inout MachineSpec) -> Void
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let machine = try await machine(tenant, name)
+        let starts = kind == .startMachine || kind == .restartMachine
+        if starts {
+            try await MachineClaims(context: context).makeRoom(
+                for: machine.spec, in: machine.metadata.tenant, on: machine.status.node)
+        }
         let changed = try await context.repositories.machines.updateSpec(
             machine.metadata.id, requestID: context.requestID(requestID), kind: kind, parameters: parameters
         ) { spec in
@@ -199,6 +207,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
                     .conflict, "vm \(machine.metadata.name) is being deleted",
                     resource: ResourceReference("vm", machine.metadata.name))
             }
+            if starts { spec.claimAll() }
             body(&spec)
         }
         return mutation(changed.machine, changed.operation)

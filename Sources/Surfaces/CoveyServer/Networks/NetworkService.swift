@@ -24,7 +24,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
     ) async throws -> Covey_V1_Network {
         let wish = try NetworkRequest(request)
         try Caller.acting.check(wish, in: try Tenant(named: request.tenant))
-        try Names.checkLabel(wish.name, kind: "network")
+        try Names.check(wish.name, kind: "network")
         try context.validation.check(labels: wish.labels)
         let facts = try await context.networks()
         guard wish.block6 == .none || facts.hasIPv6 else {

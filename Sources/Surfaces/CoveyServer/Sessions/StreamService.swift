@@ -27,9 +27,10 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol, APIService
     ) async throws {
         try check(path: request.path)
         let machine = try await machines.machine(request.tenant, request.name)
-        let wish = PackWish(
+        var wish = PackWish(
             path: request.path, user: request.user.isEmpty ? nil : request.user, followsLink: request.followLink,
             isExact: request.exact)
+        wish.staysOnFileSystem = request.oneFileSystem
         try await context.gateway.stream(on: machine.boundNode(), machine, .pack(wish), input: { nil }) {
             piece in
             var message = Covey_V1_PackResponse()
@@ -84,7 +85,9 @@ package struct StreamService: Covey_V1_Streams.SimpleServiceProtocol, APIService
         let input = reader.data(of: "a dial stream") { message in
             if case .data(let data) = message.request { data } else { nil }
         }
-        try await context.gateway.stream(on: machine.boundNode(), machine, .dial(endpoint), input: input) {
+        try await context.gateway.stream(
+            on: machine.boundNode(), machine, start.accept ? .accept(endpoint) : .dial(endpoint), input: input
+        ) {
             piece in
             var message = Covey_V1_DialResponse()
             switch piece {

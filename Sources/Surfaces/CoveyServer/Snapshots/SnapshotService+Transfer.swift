@@ -81,7 +81,7 @@ extension SnapshotService {
         var snapshot = manifest.arrival(
             context.ids.next(Snapshot.self), name: name, tenant: tenant,
             of: try await owned(manifest.snapshot.spec.machine, tenant), on: context.settings.node)
-        try Names.checkLabel(snapshot.metadata.name, kind: "snapshot")
+        try Names.check(snapshot.metadata.name, kind: "snapshot")
         try context.validation.check(labels: snapshot.metadata.labels)
         snapshot.spec.content.fitRootDisk(to: manifest.disk)
         try context.validation.check(snapshot.spec.content)
@@ -105,7 +105,7 @@ extension SnapshotService {
     /// The machine that a file says it is of, where that is the tenant's; else one that never was: nobody puts another
     /// tenant's machine back to what a file holds.
     private func owned(_ machine: MachineSource, _ tenant: Tenant) async throws -> MachineSource {
-        try Names.checkLabel(machine.name, kind: "vm")
+        try Names.check(machine.name, kind: "vm")
         do {
             let there = try await context.repositories.machines.get(machine.machine)
             if there.metadata.tenant == tenant.description { return machine }

@@ -1,3 +1,4 @@
+internal import CoveyHTTP
 internal import Glibc
 internal import NIOCore
 internal import NIOHPACK
@@ -5,12 +6,6 @@ internal import NIOHTTP2
 
 /// Finds out who is at the other end of a Unix socket, and says so in the metadata of each of its calls.
 enum PeerCredentials {
-    /// What `SO_PEERCRED` answers (unix(7)); Glibc's module lacks it.
-    private struct Credentials {
-        var pid: Int32 = 0
-        var uid: UInt32 = .max
-        var gid: UInt32 = .max
-    }
 
     /// Keeps a connection's peer.
     private final class Peer: ChannelInboundHandler, Sendable {
@@ -51,34 +46,11 @@ enum PeerCredentials {
     /// Asks the kernel who connected. A connection whose peer cannot be known is served as nobody's, and refused
     /// call by call.
     @Sendable static func accepted(_ connection: any Channel) -> EventLoopFuture<Void> {
-        guard let options = connection as? any SocketOptionProvider else {
-            return connection.eventLoop.makeSucceededVoidFuture()
+        UnixPeer.of(connection).flatMapThrowing { peer in
+            guard let peer else { return }
+            let rights = peer.groups.map { HostRights(uid: peer.uid, gid: peer.gid, groups: $0) }
+            try connection.pipeline.syncOperations.addHandler(Peer(uid: peer.uid, rights: rights))
         }
-        let asked: EventLoopFuture<Credentials> = options.unsafeGetSocketOption(
-            level: NIOBSDSocket.OptionLevel(rawValue: SOL_SOCKET), name: NIOBSDSocket.Option(rawValue: SO_PEERCRED))
-        return asked.flatMap { credentials in
-            connection.eventLoop.makeCompletedFuture {
-                let pipeline = connection.pipeline.syncOperations
-                let groups = try pipeline.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self, peerGroups)
-                let rights = (groups ?? nil).map {
-                    HostRights(uid: credentials.uid, gid: credentials.gid, groups: $0)
-                }
-                try pipeline.addHandler(Peer(uid: credentials.uid, rights: rights))
-            }
-        }
-    }
-
-    /// `SO_PEERGROUPS` (socket.h of Linux 4.13 and later): the further groups that the peer had when it connected. Nil where
-    /// the kernel does not say.
-    private static func peerGroups(_ socket: NIOBSDSocket.Handle) -> [UInt32]? {
-        // The second is the kernel's own bound, NGROUPS_MAX. Clearing that much takes half a millisecond.
-        for capacity in [256, 65_536] {
-            var groups = [UInt32](repeating: 0, count: capacity)
-            var size = socklen_t(groups.count * MemoryLayout<UInt32>.stride)
-            guard getsockopt(socket, SOL_SOCKET, 59, &groups, &size) == 0 else { continue }
-            return Array(groups.prefix(Int(size) / MemoryLayout<UInt32>.stride))
-        }
-        return nil
     }
 
     /// Puts the stamp before everything else in a call's pipeline.

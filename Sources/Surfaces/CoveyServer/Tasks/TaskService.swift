@@ -32,6 +32,7 @@ package struct TaskService: Covey_V1_Tasks.SimpleServiceProtocol, APIService {
         vm.clearName()
         vm.dryRun = false
         if vm.image.isEmpty { vm.createVolumes = false }
+        try RunMethod.task.check(MachineRequest(vm))
         vm = try await RunPreparation(context: context, tenant: tenant, call: call).prepare(vm)
         if vm.hasProgram { request.vm.program = vm.program }
         let submission = TaskSubmission(

@@ -24,7 +24,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
     package func create(
         request: Covey_V1_CreateVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeMutation {
-        try Names.checkLabel(request.name, kind: "volume")
+        try Names.check(request.name, kind: "volume")
         try context.validation.check(labels: request.labels)
         let size = try context.validation.volumeSize(ByteCount(request.sizeBytes))
         if request.hasNode {
@@ -88,7 +88,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
     package func snapshot(
         request: Covey_V1_SnapshotVolumeRequest, context call: ServerContext
     ) async throws -> Covey_V1_VolumeMutation {
-        try Names.checkLabel(request.snapshot, kind: "volume")
+        try Names.check(request.snapshot, kind: "volume")
         try context.validation.check(labels: request.labels)
         let source = try await volume(request.tenant, request.name)
         try await context.checkUse(of: source, writes: false, in: try Tenant(named: request.tenant))

@@ -67,7 +67,8 @@ enum Codecs {
     static let tmpfs = FieldCodec<TmpfsMount>.text { $0.hasPrefix("/") ? try? TmpfsMount(text: $0) : nil }
     static let ulimit = FieldCodec<ResourceLimit>.text { try? ResourceLimit(text: $0) }
     static let scratch = FieldCodec<ScratchDisk>.text({ ScratchDisk($0) }, { mount("\($0.size)", $0.path) })
-    static let volume = FieldCodec<VolumeMount>.text({ VolumeMount($0) }, { mount($0.volume, $0.path, $0.readOnly) })
+    static let volume = FieldCodec<VolumeMount>.text(
+        { $0.contains(":" as Character) ? VolumeMount($0) : nil }, { mount($0.volume, $0.path, $0.readOnly) })
     static let share = FieldCodec<SharedFolder>.text(
         { $0.hasPrefix("/") ? SharedFolder($0) : nil }, { mount($0.hostPath, $0.path, $0.readOnly) })
     static let signal = FieldCodec<String>.text { LinuxSignal.number($0) == nil ? nil : $0 }
@@ -80,7 +81,7 @@ enum Codecs {
     /// An address that the declaration omits matches any.
     static let networks = FieldCodec<NetworkAttachment>.text({ NetworkAttachment($0) }, { $0.text }).list.matching {
         $0.elementsEqual($1) { existing, declared in
-            guard existing.network == declared.network else { return false }
+            guard existing.network == declared.network, existing.aliases == declared.aliases else { return false }
             if let address = declared.address, address != existing.address { return false }
             if let address = declared.address6, address != existing.address6 { return false }
             return declared.mac == nil || declared.mac == existing.mac
@@ -115,7 +116,7 @@ enum Codecs {
     static var ports: FieldCodec<[PublishedPort]> {
         var codec = FieldCodec<PublishedPort>.text { PublishedPort($0) }.unordered
         codec.canonical = { PublishedPort.list($0)?.map(\.description) }
-        return codec
+        return codec.matching { $0.compared(to: $1) == ([], []) }
     }
 
     static func number(_ range: ClosedRange<Int64>) -> FieldCodec<Int> {

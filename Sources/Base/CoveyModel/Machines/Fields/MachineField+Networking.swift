@@ -1,20 +1,25 @@
 extension MachineField {
     /// Interfaces, ports and access.
-    static let networking: [MachineField] = [networks, ports, clusterPorts, egress, networkLimit, hostname, sshKeys]
+    static let networking: [MachineField] = [
+        networks, ports, clusterPorts, egress, networkLimit, hostname, extraHosts, sshKeys,
+    ]
 
     package static let networks = MachineField(
         "networks", flag: "network", Codecs.networks, example: "front:ip=10.90.0.7",
-        about: "Connect to a network: NET[:ip=ADDRESS,ip6=ADDRESS,mac=MAC].",
+        about: "Connect to a network: NET[:ip=ADDRESS,ip6=ADDRESS,mac=MAC,alias=NAME].",
         diff: .elsewhere,
         read: { $0.spec.networks }, create: { $0.networks = $1 }, update: { $0.networks = $1.new })
 
     package static let ports = MachineField(
         "ports", flag: "publish", Codecs.ports, example: "8080:80",
-        about: "Publish a port or range: [BIND:]HOST:GUEST[/udp]. BIND defaults to loopback.",
+        about: "Publish a port or range: [[BIND:]HOST:]GUEST[/udp]. BIND defaults to loopback, HOST to a free port.",
         diff: .text("ports") { $0.ports.isEmpty ? nil : $0.ports.map(\.description).joined(separator: ",") },
-        read: { $0.spec.ports },
+        read: { $0.spec.declaredPorts },
         create: { $0.ports = $1 },
-        update: { ($0.publish, $0.unpublish) = ($1.added, $1.removed.map { HostPort($0) }) })
+        update: { change, ports in
+            let (missing, extra) = (ports.old ?? []).compared(to: ports.new)
+            (change.publish, change.unpublish) = (missing, extra.map { HostPort($0) })
+        })
 
     package static let clusterPorts = MachineField(
         "clusterPorts", flag: "cluster-port", Codecs.ports, example: "0.0.0.0:8443:443",
@@ -46,6 +51,11 @@ extension MachineField {
         "hostname", flag: "hostname", Codecs.string, example: "db",
         about: "The guest's host name (default: the VM's name).",
         read: { $0.spec.runtime?.hostname }, create: { $0.runtimeOptions.hostname = $1 })
+
+    package static let extraHosts = MachineField(
+        "extraHosts", flag: "add-host", FieldCodec<ExtraHost>.text { ExtraHost($0) }.unordered, example: "db=10.0.0.5",
+        about: "Add an entry to /etc/hosts: NAME=ADDRESS or NAME=host-gateway.",
+        read: { $0.spec.runtime?.extraHosts }, create: { $0.runtimeOptions.extraHosts = $1 })
 
     package static let sshKeys = MachineField(
         "sshKeys", flag: "ssh-key", Codecs.string.unordered, example: "team.pub",

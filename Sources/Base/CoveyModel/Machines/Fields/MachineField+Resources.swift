@@ -1,6 +1,6 @@
 extension MachineField {
     /// The image and the virtual hardware.
-    static let resources: [MachineField] = [image, kernel, cpus, memory, driver, accel, nested]
+    static let resources: [MachineField] = [image, kernel, cpus, cpuLimit, memory, driver, accel, nested]
 
     package static let image = MachineField(
         "image", flag: nil, Codecs.string, example: "debian",
@@ -19,6 +19,11 @@ extension MachineField {
         about: "Number of virtual CPUs.",
         diff: .elsewhere,
         read: { $0.spec.cpus }, create: { $0.cpus = $1 }, update: { $0.cpus = $1.new })
+
+    package static let cpuLimit = MachineField(
+        "cpuLimit", flag: "cpu-limit", FieldCodec<CPULimit>.text { CPULimit($0) }, example: "0.5",
+        about: "Limit the VM's CPU time to this many CPUs, such as 0.5.",
+        read: { $0.spec.cpuLimit }, create: { $0.cpuLimit = $1 })
 
     package static let memory = MachineField(
         "memory", flag: "memory", Codecs.size, example: "512M",

@@ -1,6 +1,8 @@
 extension MachineField {
     /// Disks, mounts and first-boot files.
-    static let storage: [MachineField] = [disk, diskLimit, volumes, shares, scratch, tmpfs, shmSize, files, userData]
+    static let storage: [MachineField] = [
+        disk, diskLimit, volumes, shares, scratch, tmpfs, shmSize, files, userData, readOnly, claimAtStart, forkVolumes,
+    ]
 
     package static let disk = MachineField(
         "disk", flag: "disk", Codecs.size, example: "4G",
@@ -20,13 +22,13 @@ extension MachineField {
         "volumes", flag: "volume", Codecs.volume.list, example: "data:/var/lib/data",
         about: "Mount a volume: NAME:PATH[:ro].",
         diff: .elsewhere,
-        read: { $0.spec.volumes.filter { !$0.leaving } },
+        read: { $0.spec.declaredVolumes.filter { !$0.leaving } },
         create: { $0.volumes = $1 },
         update: { ($0.attach, $0.detach) = ($1.added, $1.removed.map(\.volume)) })
 
     package static let shares = MachineField(
         "shares", flag: "share", Codecs.share.list, example: "/usr/share:/mnt/share:ro",
-        about: "Share a host directory: HOSTDIR:PATH[:ro].",
+        about: "Share a host directory or file: HOSTPATH:PATH[:ro].",
         read: { $0.spec.shares }, create: { $0.shares = $1 })
 
     package static let scratch = MachineField(
@@ -54,4 +56,19 @@ extension MachineField {
         about: "File of cloud-init user data for the first boot. The image must include cloud-init.",
         isExported: false,
         read: { $0.spec.files.first { $0.path == "\(HostFile.seedDirectory)/user-data" }?.path })
+
+    package static let readOnly = MachineField(
+        "readOnly", flag: "read-only", Codecs.flag, example: "true",
+        about: "Mount the root file system read-only.",
+        read: { $0.spec.runtime?.readOnlyRoot }, create: { $0.runtimeOptions.readOnlyRoot = $1 })
+
+    package static let claimAtStart = MachineField(
+        "claimAtStart", flag: "claim-at-start", Codecs.flag, example: "true",
+        about: "Share ports and volumes with other VMs that have this option. One of them runs at a time.",
+        read: { $0.spec.claimsAtStart }, create: { $0.claimsAtStart = $1 })
+
+    package static let forkVolumes = MachineField(
+        "forkVolumes", flag: "fork-volumes", Codecs.flag, example: "true",
+        about: "Give each fork a copy of the writable volumes. The VM is paused while they are copied.",
+        read: { $0.spec.forksVolumes }, create: { $0.forksVolumes = $1 })
 }

@@ -55,6 +55,12 @@ package enum RunMethod: Sendable, CaseIterable {
             ),
             ("options for host reboots", { ($0.startAtBoot, $0.onHostShutdown) = (false, nil) }),
             ("a VM that is protected or not started", { ($0.protected, $0.noStart) = (false, false) }),
+            ("options for later starts and forks", { ($0.claimsAtStart, $0.forksVolumes) = (false, false) }),
+            (
+                "a port without a host port",
+                { ($0.ports, $0.publishesAll) = ($0.ports.filter { $0.hostPort != 0 }, false) }
+            ),
+            ("an anonymous volume", { $0.volumes.removeAll { $0.volume.isEmpty || $0.anonymous } }),
             ("a failover policy", { ($0.placement.onPartition, $0.placement.replicateMilliseconds) = (nil, nil) }),
             ("a limit on a replica's age", { $0.placement.maxReplicaAgeMilliseconds = nil }),
         ]
@@ -78,6 +84,7 @@ extension MachineRequest {
         var flags = MachineField.all.filter { $0.read(own) != $0.read(rest) }.compactMap(\.flag)
         // These have no value that the table could read back.
         if noStart != other.noStart { flags.append("no-start") }
+        if publishesAll != other.publishesAll { flags.append("publish-all") }
         if cold != other.cold { flags.append("cold") }
         if networks != other.networks, networks == [] { flags.append("network") }
         if runtime?.tmpfs.contains(where: { $0.path == "/dev/shm" }) == true, flags.contains("tmpfs") {

@@ -16,9 +16,18 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     package var stopSignal: String?
     /// Whether the command is PID 1 of a PID namespace instead of running under an init.
     @FalseWhenAbsent package var noInit = false
+    /// Entries of `/etc/hosts`.
+    @EmptyWhenAbsent package var extraHosts: [ExtraHost] = []
+    /// Whether the root file system is mounted read-only.
+    @FalseWhenAbsent package var readOnlyRoot = false
+    /// Where the guest has a socket of the Docker API.
+    package var dockerSocket: String?
 
     /// The defaults.
     package init() {}
+
+    /// Whether an older guest agent would ignore some of them.
+    package var needsContainerAgent: Bool { readOnlyRoot || dockerSocket != nil }
 
     /// These options; nil if they change nothing.
     package var unlessDefault: RuntimeOptions? { self == RuntimeOptions() ? nil : self }
@@ -26,5 +35,5 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
 
 extension VirtualMachine {
     /// The guest's host name.
-    package var hostname: String { spec.runtime?.hostname ?? metadata.name }
+    package var hostname: String { spec.runtime?.hostname ?? String(metadata.name.prefix(63)) }
 }

@@ -9,6 +9,11 @@ struct DisksHook: PrestartHook, GuestConfigurationHook {
 
     func prestart(_ launch: inout Launch) async throws {
         let machine = launch.machine
+        guard !machine.spec.hasUnclaimed else {
+            throw CoveyError(
+                .conflict, "vm \(machine.metadata.name) has left a port or volume to another VM",
+                remedy: "claim it back: covey vm start \(machine.metadata.name)")
+        }
         if let scratch = try await volumes.scratchDisk(of: machine) { launch.plan.disks.append(scratch) }
         // Disks in hot-plug slots come last, so that unplugging one renumbers no other.
         let mounts = machine.spec.volumes.filter { !$0.leaving }

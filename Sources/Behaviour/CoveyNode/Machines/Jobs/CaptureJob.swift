@@ -24,12 +24,13 @@ final class CaptureJob: MachineJob {
     private let rollback: SaveRollback
     private let fork: ForkJob
     private let preflight: ForkPreflight
+    private let volumes: ForkVolumes
     /// Set once a rollback has begun: the guest may have run since, so a redelivered success is void.
     private var failure: CoveyError?
 
     init(
         _ vm: MachineContext, saved: SavedMemory, templates: Templates, files: SnapshotFiles, layers: DiskLayers,
-        rollback: SaveRollback, fork: ForkJob, preflight: ForkPreflight
+        rollback: SaveRollback, fork: ForkJob, volumes: ForkVolumes, preflight: ForkPreflight
     ) {
         self.vm = vm
         self.saved = saved
@@ -38,6 +39,7 @@ final class CaptureJob: MachineJob {
         self.layers = layers
         self.rollback = rollback
         self.fork = fork
+        self.volumes = volumes
         self.preflight = preflight
     }
 
@@ -60,7 +62,7 @@ final class CaptureJob: MachineJob {
         }
         failure = nil
         run.note(.saving(true))
-        launch(in: run) { [vm, saved, templates, layers] in
+        launch(in: run) { [vm, saved, templates, layers, volumes] in
             let (directory, limit) = (templates.directory(request.template), machine.saveLimit)
             let pausedAt = Mutex(vm.clock.now())
             let devices = try await vm.pool.run { try directory.begin() }
@@ -92,6 +94,7 @@ final class CaptureJob: MachineJob {
                 record.ownsMemory = true
             } else {
                 memory = try await vmm.becomeTemplate(devices: devices, within: limit, calm: quiesce).memory
+                try await volumes.copy(record.spec.volumes, of: machine, for: request)
             }
             if let memory { try await templates.keep(memory, as: request.template) }
             try vm.faults.reach("fork.written")

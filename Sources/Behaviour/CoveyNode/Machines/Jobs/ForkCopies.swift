@@ -39,6 +39,7 @@ struct ForkCopies: Sendable {
         where machine.spec.origin?.template == request.template && !machine.spec.deleting {
             known[machine.metadata.name] = machine
         }
+        let mounts = ForkVolumes.mounts(in: try await vm.store.volumes(of: request.template))
         var copies: [Copy] = []
         var errors: [CoveyError] = []
         var wanted = request.names[...]
@@ -54,7 +55,8 @@ struct ForkCopies: Sendable {
                     continue
                 }
                 do {
-                    let made = try await vm.store.createCopy(of: source, named: name, for: request)
+                    let made = try await vm.store.createCopy(
+                        of: source, named: name, for: request, volumes: mounts[name] ?? [])
                     copies.append(Copy(machine: made.machine.metadata.id, operation: made.operation.metadata.id))
                 } catch let error as CoveyError where error.code == .conflict || error.code == .exhausted {
                     errors.append(error)

@@ -109,6 +109,7 @@ final class ForkJob: MachineJob, ProgressHook, RunObserver {
         await abort()
         // VMs created from an existing snapshot stay.
         if try await files.snapshot(template) == nil { try await copies.delete(from: template) }
+        try await vm.store.discardVolumes(of: template)
         // The source has yet to be restored from the template; a later turn removes it.
         if machine.status.suspended?.template == template { return false }
         try await templates.remove(template)
@@ -154,6 +155,7 @@ final class ForkJob: MachineJob, ProgressHook, RunObserver {
 extension MachineWriter {
     /// Stores how a fork or snapshot ended.
     func record(_ outcome: ForkOutcome) async throws {
+        try await discardVolumes(of: outcome.template)
         try await updateStatus { status in
             status.forked = outcome
             if status.forking == outcome.template { status.forking = nil }

@@ -21,7 +21,7 @@ struct ForkPreflight {
         _ machine: VirtualMachine, _ run: ActiveRun, _ session: any GuestSession, _ request: ForkRequest
     ) async throws -> (any TemplateVMM, RunRecord) {
         let handle = run.vmm.handle
-        try machine.checkForkable(drivers: [handle.driver])
+        try machine.checkForkable(drivers: [handle.driver], isSnapshot: request.isSnapshot)
         let (vmm, record) = try await saved.checkSavable(machine, run)
         guard let vmm = vmm as? any TemplateVMM, let disks = layers.disks else {
             throw CoveyError(

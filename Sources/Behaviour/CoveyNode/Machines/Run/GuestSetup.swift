@@ -30,6 +30,9 @@ struct GuestSetup {
         _ session: any GuestSession, _ run: ActiveRun, _ machine: VirtualMachine, _ workload: Workload
     ) async throws {
         let abilities = session.hello.abilities
+        if machine.spec.runtime?.needsContainerAgent == true, !abilities.contains(.containers) {
+            throw CoveyError.agentTooOld(to: "mount a read-only root or the Docker socket")
+        }
         // A booted guest has no addresses except those that it gets now.
         await networks.join(vm.id)
         let files = try pendingFiles(of: machine, abilities)

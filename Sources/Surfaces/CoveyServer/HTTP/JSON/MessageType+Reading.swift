@@ -1,15 +1,14 @@
 internal import CoveyAPI
+internal import CoveyHTTP
 internal import CoveyModel
 internal import FoundationEssentials
 internal import SwiftProtobuf
 
 /// Turns what a caller wrote into a serialized message. Errors: ``ErrorCode/invalid``, which name the field.
 extension MessageType {
-    /// How deeply arrays and objects may nest.
-    static let deepest = 32
 
     func serialize(json: [UInt8]) throws -> [UInt8] {
-        try Self.checkDepth(json)
+        try HTTPLimits.checkDepth(json)
         do {
             return try JSONDecoder().decode(JSONMessage.self, from: Data(json), configuration: self).bytes
         } catch is DecodingError {
@@ -40,24 +39,6 @@ extension MessageType {
         return CoveyError(
             .invalid, "unknown \(noun) \"\(name.prefix(64))\"",
             remedy: known.isEmpty ? "see /openapi.json" : "use one of: \(known)")
-    }
-
-    /// The decoder recurses, and so must not be given more than the stack holds.
-    private static func checkDepth(_ json: [UInt8]) throws(CoveyError) {
-        var (depth, isInString, isEscaped) = (0, false, false)
-        for byte in json {
-            if isInString {
-                isInString = isEscaped || byte != UInt8(ascii: "\"")
-                isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
-                continue
-            }
-            isInString = byte == UInt8(ascii: "\"")
-            if byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") { depth += 1 }
-            if byte == UInt8(ascii: "]") || byte == UInt8(ascii: "}") { depth -= 1 }
-            guard depth <= deepest else {
-                throw CoveyError(.invalid, "the body is nested more than \(deepest) levels deep")
-            }
-        }
     }
 }
 

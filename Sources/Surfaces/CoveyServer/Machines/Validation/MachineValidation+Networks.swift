@@ -13,6 +13,12 @@ extension MachineValidation {
         var names: Set<String> = []
         for attachment in networks {
             guard !attachment.network.isEmpty else { throw CoveyError(.invalid, "a network has no name") }
+            guard attachment.aliases.count <= 32, attachment.aliases.allSatisfy({ DomainName.isValid("\($0).vm") })
+            else {
+                throw CoveyError(
+                    .invalid, "the aliases on network \(attachment.network) are not valid",
+                    remedy: "use at most 32 DNS names, with up to 63 letters, digits, - and _ between dots")
+            }
             guard names.insert(attachment.network).inserted else {
                 throw MachineValidation.twice(network: attachment.network)
             }

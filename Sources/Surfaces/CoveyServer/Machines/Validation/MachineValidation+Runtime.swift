@@ -7,12 +7,16 @@ extension MachineValidation {
     func check(runtime: RuntimeOptions?, taken: [String]) throws(CoveyError) {
         guard let runtime else { return }
         let sysctls = runtime.sysctls ?? [:]
-        guard max(runtime.tmpfs.count, runtime.ulimits.count, sysctls.count) <= Self.mostRuntimeItems else {
+        guard
+            max(runtime.tmpfs.count, runtime.ulimits.count, sysctls.count, runtime.extraHosts.count)
+                <= Self.mostRuntimeItems
+        else {
             throw CoveyError(
-                .invalid, "too many tmpfs mounts, ulimits or sysctls",
+                .invalid, "too many tmpfs mounts, ulimits, sysctls or extra hosts",
                 remedy: "use at most \(Self.mostRuntimeItems) of each")
         }
         try check(user: runtime.user, workingDirectory: runtime.workingDirectory)
+        if let path = runtime.dockerSocket { try check(path: path, of: "the Docker socket", isDevice: false) }
         if let name = runtime.hostname { try check(hostname: name) }
         if let signal = runtime.stopSignal, LinuxSignal.number(signal) == nil {
             throw CoveyError(

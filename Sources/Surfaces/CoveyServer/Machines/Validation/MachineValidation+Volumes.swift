@@ -23,7 +23,11 @@ extension MachineValidation {
         var paths: Set<String> = []
         var names: Set<String> = []
         for mount in volumes {
-            guard !mount.volume.isEmpty else { throw CoveyError(.invalid, "a volume has no name") }
+            guard !mount.volume.isEmpty else {
+                throw CoveyError(
+                    .invalid, "a volume has no name",
+                    remedy: "write NAME:\(mount.path); only covey run creates anonymous volumes")
+            }
             try check(path: mount.path, of: "volume \(mount.volume)", isDevice: true)
             guard names.insert(mount.volume).inserted else { throw MachineValidation.twice(mount.volume) }
             guard paths.insert(MachineValidation.plain(mount.path)).inserted else {
@@ -106,6 +110,7 @@ extension MachineResolution {
                 VolumeMount(
                     volume: volume.metadata.name, volumeID: volume.metadata.id, path: mount.path,
                     readOnly: mount.readOnly))
+            found[found.count - 1].anonymous = mount.anonymous
         }
         return found
     }

@@ -22,7 +22,7 @@ package struct MachineValidation: Sendable {
     ///
     /// Errors: ``ErrorCode/invalid`` naming the field; ``ErrorCode/exhausted`` for more memory than the host has.
     package func spec(_ request: MachineRequest) throws(CoveyError) -> MachineSpec {
-        if let name = request.name { try Names.checkLabel(name, kind: "vm") }
+        if let name = request.name { try Names.check(name, kind: "vm") }
         try Names.checkImage(request.image)
         if let kernel = request.kernel { try Names.checkKernel(kernel) }
         try check(labels: request.labels)
@@ -33,8 +33,14 @@ package struct MachineValidation: Sendable {
             throw CoveyError(
                 .invalid, "a VM without a network cannot publish ports", remedy: "omit --network none or --publish")
         }
-        spec.volumes = spec.volumes.map {
-            VolumeMount(volume: $0.volume, path: Self.plain($0.path), readOnly: $0.readOnly)
+        if request.networks == [], spec.runtime?.extraHosts.isEmpty == false {
+            throw CoveyError(
+                .invalid, "a VM without a network cannot have extra hosts", remedy: "omit --network none or --add-host")
+        }
+        spec.volumes = spec.volumes.map { given in
+            var mount = VolumeMount(volume: given.volume, path: Self.plain(given.path), readOnly: given.readOnly)
+            mount.anonymous = given.anonymous
+            return mount
         }
         spec.scratch = spec.scratch.map { ScratchDisk(size: $0.size, path: Self.plain($0.path)) }
         return spec
@@ -46,6 +52,7 @@ package struct MachineValidation: Sendable {
     func check(_ change: MachineChange) throws(CoveyError) {
         var spec = MachineSpec(image: "", memory: Self.leastMemory, disk: change.disk)
         spec.volumes = change.attach
+        spec.clusterPorts = change.clusterPorts
         spec.networks = change.networks ?? []
         change.assignValues(to: &spec)
         try check(spec)
@@ -79,6 +86,14 @@ package struct MachineValidation: Sendable {
         try check(ready: spec.readyProbe, in: spec)
         try check(networks: spec.networks)
         try PublishedPort.check(spec.hostPorts)
+        if let port = spec.clusterPorts.first(where: { $0.hostPort == 0 }) {
+            throw CoveyError(
+                .invalid, "a cluster port needs its host port", remedy: "write --cluster-port HOST:\(port.guestPort)")
+        }
+        // Only a snapshot file could have any, and their ids would not be checked.
+        guard !spec.hasUnclaimed else { throw CoveyError(.invalid, "the VM has unclaimed ports or volumes") }
+        try spec.cpuLimit?.check()
+        try check(size: spec.annotations ?? [:], of: "annotations")
         try spec.egress?.check()
         try spec.networkLimit?.check("--network-limit")
         try spec.diskLimit?.check("--disk-limit")
@@ -173,19 +188,25 @@ package struct MachineValidation: Sendable {
 
     /// Whether labels can be stored and selected by.
     package func check(labels: [String: String]) throws(CoveyError) {
+        try check(size: labels, of: "labels")
         guard labels.count <= 64 else {
             throw CoveyError(.invalid, "too many labels (\(labels.count))", remedy: "use at most 64")
         }
         for (key, value) in labels.sorted(by: { $0.key < $1.key }) {
             let valid =
-                (1...128).contains(key.utf8.count) && value.utf8.count <= 256
+                (1...128).contains(key.utf8.count) && value.utf8.count <= 4096
                 && key.utf8.allSatisfy { (33...126).contains($0) && $0 != 61 && $0 != 44 }
             guard valid else {
                 throw CoveyError(
                     .invalid, "label \"\(key)\" is not valid",
-                    remedy: "use 1 to 128 printable characters without = and , and a value of at most 256 bytes")
+                    remedy: "use 1 to 128 printable characters without = and , and a value of at most 4096 bytes")
             }
         }
+    }
+
+    private func check(size pairs: [String: String], of what: String) throws(CoveyError) {
+        guard pairs.reduce(0, { $0 + $1.key.utf8.count + $1.value.utf8.count }) > 64 << 10 else { return }
+        throw CoveyError(.invalid, "the \(what) are larger than 64 KiB", remedy: "use fewer or shorter ones")
     }
 
     private func check(cpus: Int) throws(CoveyError) {
