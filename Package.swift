@@ -190,12 +190,19 @@ let surfaces: [Target] = [
 ]
 
 let frontEnds: [Target] = [
+    module("CoveyBuild", ["CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
+    module(
+        "CoveyDocker",
+        [
+            "CoveyBuild", "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyHTTP", "CoveyModel", "CoveySystem", crypto,
+            logging, nioCore,
+        ]),
     module(
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            "CoveyPKI", argumentParser, crypto, subprocess,
-        ])
+            "CoveyBuild", "CoveyPKI", argumentParser, crypto, subprocess,
+        ]),
 ]
 
 let assembly: [Target] = [
@@ -221,7 +228,7 @@ let assembly: [Target] = [
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
-            "CoveyFirecracker",
+            "CoveyAPI", "CoveyFirecracker",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
 ]
@@ -238,7 +245,7 @@ let executables: [Target] = [
         dependencies: [
             "CoveyCluster", "CBuild", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon", "CoveyDoctor",
             "CoveyModel",
-            "CoveyNode", "CoveyRegistry", "CoveySystem",
+            "CoveyDocker", "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
         swiftSettings: common, linkerSettings: startsQuickly + writesProfile),
@@ -336,6 +343,7 @@ let suites: [Target] = [
             "CoveyControl", "CoveyScheduler", "CoveyRepositories", "CoveyModel", "CoveyTesting", "CoveyNode",
             "CoveyGuardProtocol", logging,
         ]),
+    tests("CoveyDockerTests", ["CoveyDocker", "CoveyBuild", "CoveyModel"]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyOTLP", "CoveyTelemetry", "CoveyModel", logging]),
@@ -365,7 +373,7 @@ let suites: [Target] = [
     tests(
         "CoveyMachineTests",
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
-        exclude: ["Internet", "Images", "Manual/follow.py"]),
+        exclude: ["Docker", "Internet", "Images", "Manual/follow.py"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.

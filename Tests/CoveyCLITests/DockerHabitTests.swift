@@ -48,21 +48,21 @@ import Testing
             ("run -v d:/data x ls -v", "run --volume d:/data x ls -v"),
             ("run -itv /etc:/e:ro,z x", "run -it --share /etc:/e:ro x"),
             ("run --volume /etc:/e x", "run --share /etc:/e x"),
-            ("run -v /etc/passwd:/p x", "run --file /etc/passwd:/p x"),
+            ("run -v /etc/passwd:/p x", "run --share /etc/passwd:/p x"),
             ("run --mount type=volume,src=d,dst=/d,readonly x", "run --volume d:/d:ro x"),
             ("run --net=a --privileged --memroy 1G -rm x", "run --network a --memory 1G --rm x"),
             ("run x -m venv", "run x -- -m venv"), ("run -h a x", "run --hostname a x"), ("run --it x", "run -it x"),
-            ("run -p 80 x", "run -p 80:80 x"), ("run --cpus 1.5 x", "run --cpus 2 x"),
+            ("run -v /data x", "run --volume /data x"),
             ("logs --since 10 a", "logs --since 10s a"), ("inspect -f {{.Id}} a", "inspect -o json a"),
             ("--tenant t pss", "ps --tenant t"), ("exec a --usr b id", "exec a --user b id"),
             ("exec -usr b a id", "exec --user b a id"), ("run -m 1,5G x", "run -m 1.5G x"),
-            ("run -p 53/udp -p80 --cpus 0.5 -l a x", "run -p 53:53/udp -p 80:80 --cpus 1 -l a= x"),
-            ("run -p 127.0.0.1::80 -p localhost:1:2 x", "run -p 127.0.0.1:80:80 -p 127.0.0.1:1:2 x"),
-            ("run -p [::1]::80 -p 0:81 x", "run -p [::1]:80:80 -p 81:81 x"), ("run --net=host x", "run x"),
+            ("run -p 53/udp -p80 --cpus 0.5 -l a x", "run -p 53/udp -p 80 --cpus 0.5 -l a= x"),
+            ("run -p 127.0.0.1::80 -p localhost:1:2 x", "run -p 127.0.0.1::80 -p 127.0.0.1:1:2 x"),
+            ("run --net=host x", "run x"),
             ("run --net bridge x", "run --network default x"), ("kill -9 a", "kill -s 9 a"),
             ("run --cap-drop ALL --memory-swap -1 --oom-kill-disable -a stdout x", "run x"),
             ("kill -HUP a", "kill -s HUP a"), ("image prune -af", "image prune -a"),
-            ("run -dp 80 x", "run -dp 80:80 x"),
+            ("run -dp localhost:80:80 x", "run -dp 127.0.0.1:80:80 x"),
         ])
     func suggestion(_ typed: String, _ meant: String) {
         #expect(throws: (any Error).self) { try Invocation(words(typed)).parse() }
@@ -117,7 +117,7 @@ import Testing
 
     @Test(
         "what has no equivalent gets advice and no line",
-        arguments: ["build .", "run --gpus all x", "vm prune --filter a", "logs -ft a", "ps -l"])
+        arguments: ["buildx .", "run --gpus all x", "vm prune --filter a", "logs --until 1m a", "ps -l"])
     func advice(_ typed: String) {
         let advice = UsageAdvice(words(typed))
         #expect(advice.suggestion == nil && advice.hints.count == 1 && advice.problem != nil)

@@ -35,7 +35,8 @@ import Testing
     func coverage() throws {
         let aboutTheCall = ["--wait", "--timeout", "--detach", "--dry-run", "--keep-entrypoint", "--help", "--version"]
         // The name is the VM's key under `machines`, --init is `noInit: false`, and --ha is `onPartition: stop`.
-        let implied = ["--name", "--init", "--ha"]
+        // --publish-all becomes `ports`.
+        let implied = ["--name", "--init", "--ha", "--publish-all"]
         let options = Set(try OptionTable(VMCreateCommand.self).takesValue.keys.filter { $0.hasPrefix("--") })
             .subtracting(aboutTheCall + implied).subtracting(OptionTable.global.takesValue.keys)
         let keyed = Set(MachineField.all.compactMap(\.flag).map { "--\($0)" })

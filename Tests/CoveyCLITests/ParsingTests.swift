@@ -15,6 +15,7 @@ import Testing
         ["vm", "kill", "web"], ["vm", "restart", "web"], ["vm", "rm", "web"], ["vm", "ls"], ["vm", "inspect", "web"],
         ["vm", "wait", "web", "--for", "ready"], ["vm", "timeline", "web"], ["vm", "explain", "web"], ["image", "ls"],
         ["image", "build", "debian"], ["image", "pull", "alpine"], ["image", "history", "alpine"],
+        ["build", "-t", "app", "."], ["image", "push", "app"], ["docker", "env"],
         ["image", "export", "alpine", "alpine.tar"], ["image", "import", "alpine.tar"],
         ["registry", "login", "localhost:5000"], ["registry", "logout", "localhost:5000"],
         ["image", "tag", "debian", "base"], ["image", "prune", "--all", "--dry-run"], ["system", "df"],
@@ -111,7 +112,7 @@ import Testing
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
-                    "role", "task",
+                    "role", "task", "docker",
                 ]
                 .contains(
                     words[0])
@@ -292,7 +293,7 @@ import Testing
             ["ps", "-o", "xml"], ["volume", "create", "data"], ["volume", "create", "data", "--size", "much"],
             ["volume", "attach", "data", "web"], ["run", "--volume", "data", "x"], ["run", "--scratch", "x", "y"],
             ["run", "--network", "none", "--network", "web", "x"], ["run", "--network", "web:ip=1", "x"],
-            ["run", "-p", "80", "x"], ["run", "--egress", "http://x", "y"], ["run", "--network-limit", "fast", "x"],
+            ["run", "-p", "80:", "x"], ["run", "--egress", "http://x", "y"], ["run", "--network-limit", "fast", "x"],
             ["run", "--disk-limit", "1M,packets=1", "x"], ["network", "create", "web", "--block", "10.0.0.1/24"],
             ["network", "create", "web", "--isolated", "--shared"], ["network", "set", "web"], ["vm", "set", "web"],
             ["vm", "set", "web", "-l", "a=b", "-l", "a-"], ["vm", "set", "web", "--label", "-"],

@@ -74,7 +74,7 @@ import Testing
         "every other run is left to the parser",
         arguments: [
             "", "--rm", "-- true", "x --pool ci", "--help", "x --help", "-h a x", "-v /a:/b x", "-q x", "--name=a x",
-            "--cpus many x", "-m lots x", "--wait never x", "-p 80 x", "-l a x", "-e =a x", "--ttl soon x",
+            "--cpus many x", "-m lots x", "--wait never x", "-p 80: x", "-l a x", "-e =a x", "--ttl soon x",
             "-dp 80:80 x",
             "--egress a_b: x", "--network none x", "-d --count 2 x", "--entrypoint sh x", "x -c true", "--name", "- x",
         ])

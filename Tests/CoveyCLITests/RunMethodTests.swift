@@ -20,11 +20,11 @@ import Testing
                 [.task],
                 "file user-data network publish network-limit hostname ssh-key ulimit sysctl no-init stop-signal"
             ),
-            ([.task], "cluster-port"),
+            ([.task], "cluster-port cpu-limit read-only add-host"),
             ([.task], "stop-timeout cold description node node-label tolerate strategy spread colocate"),
             ([], "restart ready health health-period health-timeout health-start-period health-failures"),
             ([], "health-successes health-action idle-stop start-at-boot on-host-shutdown no-start protect"),
-            ([], "on-partition replicate max-replica-age"),
+            ([], "on-partition replicate max-replica-age claim-at-start fork-volumes"),
         ]
         return Dictionary(
             uniqueKeysWithValues: rows.flatMap { row in row.1.split(separator: " ").map { (String($0), row.0) } })

@@ -42,12 +42,12 @@ import Testing
         "CommandExecHook": .gracefulRemoval, "StackApplication": .gracefulRemoval,
         "WorkspaceCloseCommand": .gracefulRemoval, "WorkspaceOpening": .forcedRemoval,
         "VMRemoveCommand": .forcedRemoval, "MachineRun": .forcedRemoval, "VMKillCommand": .kill, "VMStopCommand": .stop,
-        "VMRestartCommand": .stop,
+        "VMRestartCommand": .stop, "ContainerRoutes": .forcedRemoval, "LifecycleRoutes": .stop,
         // Copies of a snapshot or a fork.
         "PoolController": nil, "ForkCopies": nil, "MachineRun+Pool": nil,
         // VMs without a run.
         "MachineActions": nil, "UnboundMachines": nil, "MachineCloning": nil, "VMPruneCommand": nil,
-        "RestoreCorrection+Machines": nil,
+        "RestoreCorrection+Machines": nil, "MachineClaims": nil,
         // Other resources.
         "Volumes": nil, "Snapshots": nil, "Tasks": nil,
     ]

@@ -210,6 +210,11 @@ package struct Daemon: Sendable {
         } else if settings.remote.listen != nil {
             loops.append { try await server.serveTCP() }
         }
+        if let frontEnds = settings.frontEnds {
+            loops.append {
+                try await server.withInProcessAPI { try await frontEnds($0, membership == nil ? nil : nodeName) }
+            }
+        }
         let ending = Guarded(Ending.stopped)
         let changes = LoopService {
             try await cluster.waitForChange()

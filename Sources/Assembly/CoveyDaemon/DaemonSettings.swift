@@ -1,3 +1,4 @@
+package import CoveyAPI
 package import CoveyCluster
 package import CoveyModel
 package import CoveyNode
@@ -59,6 +60,8 @@ package struct DaemonSettings: Sendable {
     package var clusterTimeout = 11
     /// The watchdog device that resets the host if the guard of its HA VMs is frozen; nil is none.
     package var clusterWatchdog: String?
+    /// Serves other products' clients until it is cancelled. It gets the API and, in a cluster, this node's name.
+    package var frontEnds: (@Sendable (any InProcessAPI, String?) async throws -> Void)?
 
     /// Settings with defaults.
     package init(paths: DaemonPaths, root: String? = nil) {

@@ -1,7 +1,9 @@
 internal import ArgumentParser
+internal import CoveyClient
 internal import CoveyCluster
 internal import CoveyConfiguration
 internal import CoveyDaemon
+internal import CoveyDocker
 internal import CoveyModel
 internal import CoveyNode
 internal import CoveyRegistry
@@ -123,6 +125,10 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.registries = RegistrySettings(
             plainHTTP: configuration.registryPlainHTTP, mirrors: configuration.registryMirrors,
             authorities: configuration.registryAuthorities.map { [$0] } ?? [])
+        let docker = DockerSettings(
+            socket: DaemonEndpoint.dockerSocket(beside: folders.socket), group: settings.socketGroup,
+            memory: configuration.dockerMemory)
+        settings.frontEnds = { await DockerServer(api: $0, settings: docker, node: $1).run() }
         return settings
     }
 

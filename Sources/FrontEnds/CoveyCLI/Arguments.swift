@@ -15,7 +15,7 @@ extension RestartPolicy: ExpressibleByArgument {
 
 extension VolumeMount: ExpressibleByArgument {
     package init?(argument: String) {
-        guard !DockerOptions.isHostPath(argument) else { return nil }
+        guard !DockerOptions.isHostPath(argument) || !argument.contains(":") else { return nil }
         self.init(argument)
     }
 }

@@ -104,7 +104,7 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         RunCommand.self, PsCommand.self, VMStartCommand.self, VMStopCommand.self, VMRestartCommand.self,
                         VMKillCommand.self, VMRemoveCommand.self, ForkCommand.self, ImagesCommand.self,
-                        ImagePullCommand.self,
+                        ImagePullCommand.self, BuildCommand.self,
                     ]),
                 CommandGroup(
                     name: "Access",
@@ -132,7 +132,7 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         LoginCommand.self, ContextCommand.self, AuthCommand.self, TenantCommand.self,
                         APITokenCommand.self, RoleCommand.self, QuotaCommand.self, AuditCommand.self,
-                        UICommand.self,
+                        UICommand.self, DockerCommand.self,
                     ]),
                 CommandGroup(
                     name: "System",

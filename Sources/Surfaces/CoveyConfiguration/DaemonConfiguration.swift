@@ -31,6 +31,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var cpus: Int
     /// Memory of machines that name none.
     package var memory: ByteCount
+    /// Memory of Docker containers that set no limit.
+    package var dockerMemory: ByteCount
     /// covey-guard; nil is the one beside this program.
     package var guardProgram: String?
     /// covey-guest; nil is the one beside this program.

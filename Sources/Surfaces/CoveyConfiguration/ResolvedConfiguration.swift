@@ -50,6 +50,7 @@ package struct ResolvedConfiguration: Sendable {
             logLevel: try reader.word(.logLevel), logFormat: try reader.word(.logFormat),
             accel: try reader.word(.machineAccel), cpus: try reader.number(.machineCPUs, 1...1024),
             memory: try reader.size(.machineMemory, .mebibytes(64)...(.gibibytes(1024))),
+            dockerMemory: try reader.size(.dockerMemory, .mebibytes(64)...(.gibibytes(1024))),
             guardProgram: try reader.path(.programGuard), guestProgram: try reader.path(.programGuest),
             qemuProgram: try reader.path(.programQEMU),
             cloudHypervisorProgram: try reader.path(.programCloudHypervisor),
@@ -368,6 +369,7 @@ private struct SettingReader {
         case .clusterTimeout: "11"
         case .consoleLimit: "16M"
         case .diskStrategy: "auto"
+        case .dockerMemory: "1G"
         case .logFormat: "text"
         case .logLevel: "info"
         case .machineAccel: "auto"

@@ -13,6 +13,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case clusterWatchdog = "cluster.watchdog"
     case consoleLimit = "console.limit"
     case diskStrategy = "disk.strategy"
+    case dockerMemory = "docker.memory"
     case etcdAuthority = "etcd.authority"
     case etcdJoin = "etcd.join"
     case etcdListen = "etcd.listen"
@@ -77,6 +78,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
             "watchdog device, such as /dev/watchdog, that resets this host if the guard of its HA VMs freezes"
         case .consoleLimit: "amount of console output kept per VM"
         case .diskStrategy: "how root disks are created: auto, reflink, qcow2, device-mapper or copy"
+        case .dockerMemory: "memory of a Docker container that sets no limit"
         case .etcdAuthority:
             "directory with the CA (ca.pem, ca.key) shared by all etcd members (default: generate a CA)"
         case .etcdJoin:

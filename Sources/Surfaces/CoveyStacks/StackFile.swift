@@ -89,7 +89,7 @@ package struct StackFile {
         let name = try string(key, "a name")
         let singular = kind.singular
         do {
-            if kind == .images { try Names.checkImage(name) } else { try Names.checkLabel(name, kind: singular) }
+            if kind == .images { try Names.checkImage(name) } else { try Names.check(name, kind: singular) }
         } catch {
             throw refusal(key, error.message, remedy: error.remedy ?? "")
         }

@@ -15,7 +15,7 @@ enum DockerOptions {
     private static let renamed = [
         "--net": "--network", "-H": "--host", "--health-interval": "--health-period",
         "--health-retries": "--health-failures", "--subnet": "--block", "--ram": "--memory", "--port": "--publish",
-        "--ports": "--publish", "--environment": "--env", "--cpu-count": "--cpus", "--network-alias": "--name",
+        "--ports": "--publish", "--environment": "--env", "--cpu-count": "--cpus",
     ]
 
     /// Whether `SOURCE:TARGET` starts with a path on the host rather than the name of a volume.
@@ -38,10 +38,10 @@ enum DockerOptions {
     /// The option that does what Docker's `-v` does with this value.
     static func mount(_ text: String) -> [String] {
         let parts = text.split(separator: ":").map { String($0) }
-        guard parts.count > 1 else { return ["--volume", text.hasPrefix("/") ? "data:\(text)" : "\(text):/data"] }
+        guard parts.count > 1 else { return ["--volume", text.hasPrefix("/") ? text : "\(text):/data"] }
         let isReadOnly = parts.count > 2 && parts[2].split(separator: ",").contains("ro")
         let pair = "\(parts[0]):\(parts[1])"
-        if isHostPath(text), (try? FileFacts(parts[0]).kind) == .file { return ["--file", pair] }
+
         return [isHostPath(text) ? "--share" : "--volume", pair + (isReadOnly ? ":ro" : "")]
     }
 
@@ -50,16 +50,7 @@ enum DockerOptions {
         // In a group such as -dp, the value is the last letter's.
         switch option.hasPrefix("--") ? option : "-\(option.suffix(1))" {
         case "-p" where PublishedPort.list(value) == nil, "--publish" where PublishedPort.list(value) == nil:
-            var parts = value.lowercased().split(separator: ":", omittingEmptySubsequences: false)
-            let guest = parts.removeLast()
-            let host = parts.popLast() ?? ""
-            let isRandom = host.isEmpty || host == "0"
-            let bind = parts == ["localhost"] ? ["127.0.0.1"] : parts
-            let port = (bind + [isRandom ? guest.prefix { $0 != "/" } : host, guest]).joined(separator: ":")
-            return Replacement(words: [option, port], note: isRandom ? "name the host's port; none is chosen" : nil)
-        case "--cpus":
-            guard let count = Double(value), count > 0, count < 1e6 else { break }
-            return Replacement(words: [option, "\(Int(count.rounded(.up)))"])
+            return Replacement(words: [option, value.lowercased().replacing("localhost:", with: "127.0.0.1:")])
         case "-l" where !value.contains("=") && !value.hasSuffix("-"),
             "--label" where !value.contains("=") && !value.hasSuffix("-"):
             return Replacement(words: [option, "\(value)="])
@@ -97,7 +88,8 @@ enum DockerOptions {
         case ("--expose", _), ("--link", _):
             return Replacement(words: [], note: "VMs on one network reach each other on every port, as NAME.vm")
         case ("--platform", _): return Replacement(words: [], note: "VMs have the host's architecture")
-        case ("--pull", _): return Replacement(words: [], note: "a missing image is pulled; covey pull updates one")
+        case ("--pull", _):
+            return Replacement(words: [], note: "a missing image is pulled; covey pull --force updates one")
         case ("--log-driver", _), ("--log-opt", _): return Replacement(words: [], note: "output is kept for covey logs")
         case ("--cpu-shares", _), ("-c", "run"), ("-c", "create"), ("--cpuset-cpus", _), ("--cpu-quota", _),
             ("--cpu-period", _), ("--memory-swap", _), ("--memory-swappiness", _), ("--memory-reservation", _),
@@ -125,18 +117,14 @@ enum DockerOptions {
             "run covey start VM && covey attach VM"
         case ("-i", "create"), ("-t", "create"), ("-it", "create"), ("--rm", "create"):
             "covey run has it: covey run -d \(name) IMAGE, with --no-start to leave the VM stopped"
-        case ("-t", "logs"), ("--timestamps", "logs"): "lines have no timestamps; select by age with --since 10m"
         case ("-s", "stop"), ("--signal", "stop"): "send a signal with covey kill -s SIGNAL VM"
-        case ("--volumes", "rm"): "delete volumes separately: covey volume rm NAME"
-        case ("-P", _), ("--publish-all", _): "publish each port with -p HOST:GUEST"
+        case ("--network-alias", _): "use --network NAME:alias=ALIAS"
         case ("--ip", _), ("--ip6", _), ("--mac-address", _): "use --network NAME:ip=ADDRESS,ip6=ADDRESS,mac=MAC"
         case ("--dns", _), ("--dns-search", _): "the daemon's setting network.resolvers names the DNS servers"
-        case ("--add-host", _): "VMs resolve each other as NAME.vm; add other names to /etc/hosts inside the VM"
         case ("--volumes-from", _): "name each volume with --volume NAME:PATH"
         case ("--stop-timeout", _): "set it afterwards: covey vm set VM --stop-timeout 30s"
         case ("--storage-opt", _): "set the size of the root disk with --disk SIZE"
         case ("--device", _), ("--gpus", _): "host devices cannot be passed to a VM"
-        case ("--read-only", _): "the root disk is always writable; volumes and shares take :ro"
         case ("--group-add", _): "a process has the groups that the image's /etc/group gives its user, or -u USER:GROUP"
         case ("--cidfile", _): "covey run -d prints the VM's name, and --name sets it"
         case ("--label-file", _): "give each label with -l KEY=VALUE"

@@ -3,7 +3,8 @@ enum DockerVerbs {
     /// Docker's words, and the words that do the same here.
     static let equivalents = [
         "container": "vm", "containers": "vm ls", "machine": "vm", "vms": "vm ls", "ls": "ps", "list": "ps",
-        "remove": "rm", "rmi": "image rm", "tag": "image tag", "history": "image history", "import": "image import",
+        "push": "image push", "remove": "rm", "rmi": "image rm", "tag": "image tag", "history": "image history",
+        "import": "image import",
         "load": "image import", "save": "image export", "commit": "image promote", "login": "registry login",
         "logout": "registry logout", "unpause": "vm resume", "port": "vm ports", "update": "vm set",
         "wait": "vm wait --for exit", "info": "doctor", "df": "system df", "volumes": "volume ls",
@@ -16,10 +17,9 @@ enum DockerVerbs {
     /// What to do instead of a command that has no direct equivalent.
     static func advice(_ verb: String) -> String? {
         switch verb {
-        case "build", "buildx", "builder":
-            "Covey does not build Dockerfiles: build with docker or podman, save the image, and run covey image import FILE"
-        case "push", "image push": "write an OCI archive with covey image export IMAGE FILE, and push it with skopeo"
-        case "compose", "stack", "up", "down": "describe the VMs in a stack file, and run covey apply -f FILE"
+        case "buildx", "builder": "build a Dockerfile with covey build -t NAME DIRECTORY"
+        case "compose", "stack", "up", "down":
+            "run eval \"$(covey docker env)\" and use docker compose, or write a stack file for covey apply -f FILE"
         case "search": "Covey does not search registries; covey image catalog lists the configured catalogs"
         case "diff", "vm diff": "copy the files out with covey cp VM:PATH DIR, and compare them there"
         case "context": "choose the daemon with --host or COVEY_HOST"

@@ -161,7 +161,7 @@ struct UsageAdvice {
             let isPath = name == "--volume" && DockerOptions.isHostPath(value)
             return .init(
                 words: flags + DockerOptions.mount(value),
-                note: isPath ? "a host directory needs --share, and a single file --file, when the VM is created" : nil)
+                note: isPath ? "a host directory or file needs --share when the VM is created" : nil)
         }
         var meant = name
         if table.valueCount(of: name) == nil {

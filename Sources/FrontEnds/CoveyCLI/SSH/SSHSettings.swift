@@ -75,7 +75,7 @@ extension String {
 /// A machine's name as ssh has it: `NAME.vm` or `NAME.TENANT.vm`, or `NAME` alone.
 struct SSHHost: Hashable, Sendable {
     /// The machine's name or id.
-    let machine: String
+    var machine: String
     /// Its tenant; nil is that of who asks.
     let tenant: String?
 

@@ -16,10 +16,12 @@ final class TarStream: Sendable {
     }
 
     private let root: String
+    private let isExcluded: @Sendable (String) -> Bool
     private let state: Mutex<State>
 
     /// Opens a folder. Errors: ``ErrorCode/notFound``; ``ErrorCode/invalid`` for anything but a folder.
-    init(folder: String) throws {
+    init(folder: String, excluding isExcluded: @escaping @Sendable (String) -> Bool = { _ in false }) throws {
+        self.isExcluded = isExcluded
         root = folder
         do {
             state = Mutex(State(waiting: try listFolder(folder).reversed().map { ($0, "\(folder)/\($0)") }))
@@ -33,6 +35,7 @@ final class TarStream: Sendable {
 
     /// Files of any folders, by their last names. Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid`` for two of a name.
     init(files: [String]) throws {
+        isExcluded = { _ in false }
         root = files.joined(separator: ", ")
         var waiting: [(name: String, path: String)] = []
         for path in files.reversed() {
@@ -57,6 +60,7 @@ final class TarStream: Sendable {
             state.withLock { $0.open = rest > 0 ? (file, rest, size) : nil }
             return rest > 0 ? bytes : bytes + [UInt8](repeating: 0, count: TarHeader.padding(after: size))
         }
+        state.withLock { while $0.waiting.last.map({ isExcluded($0.name) }) == true { $0.waiting.removeLast() } }
         guard let (name, path) = state.withLock({ $0.waiting.popLast() }) else {
             let last = state.withLock { state in
                 defer { state.ended = true }

@@ -7,7 +7,8 @@ struct ImageCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "image", abstract: "Manage images.", discussion: "Example: covey image ls",
         subcommands: [
-            ImageListCommand.self, ImagePullCommand.self, ImageBuildCommand.self, ImageInspectCommand.self,
+            ImageListCommand.self, ImagePullCommand.self, ImagePushCommand.self, ImageBuildCommand.self,
+            ImageInspectCommand.self,
             ImageHistoryCommand.self, ImageExportCommand.self, ImageImportCommand.self,
             ImageRemoveCommand.self, ImageRegisterCommand.self, ImagePromoteCommand.self,
             ImageCatalogCommand.self, ImageTagCommand.self, ImagePruneCommand.self, ImageShareCommand.self,

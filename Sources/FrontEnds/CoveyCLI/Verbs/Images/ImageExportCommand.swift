@@ -1,12 +1,15 @@
 internal import ArgumentParser
+internal import CoveyBuild
 internal import CoveyClient
+internal import CoveyModel
 
 /// `covey image export`.
 struct ImageExportCommand: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Export a layered image as an OCI archive.",
+        commandName: "export", abstract: "Export an image as an OCI archive.",
         discussion: """
-            The archive contains the image's original blobs, and can be read by skopeo and podman.
+            The archive contains the image's original blobs, and can be read by docker, podman and skopeo. \
+            An image without layers is written as one layer.
 
             Example: covey image export alpine alpine.tar
             """)
@@ -21,7 +24,11 @@ struct ImageExportCommand: Verb {
 
     func perform() async throws -> Int32 {
         try await Download(what: "an archive", file: file, mode: 0o644).run(global) {
-            try await $0.images.export(image, output: $1)
+            client, write in
+            let found = try await client.images.get(image)
+            let name =
+                found.status.origin?.reference.unlessEmpty ?? (try? ImageReference(found.metadata.name))?.canonical
+            try await client.images.export("\(client.layered(found).metadata.id)", as: name, output: write)
         }
     }
 }

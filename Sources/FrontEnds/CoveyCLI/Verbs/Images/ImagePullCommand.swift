@@ -27,13 +27,30 @@ struct ImagePullCommand: Verb {
     @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
+    @Flag(
+        name: .shortAndLong, help: "Pull it even if it is present, and move the name to the registry's current image.")
+    var force = false
+
     @Argument(help: "The image, such as debian:bookworm or registry.example.com/team/app:1.2.")
     var reference: String
+
+    func validate() throws {
+        if force, detach || insecure { throw ValidationError("--force cannot be combined with --detach or --insecure") }
+    }
 
     func perform() async throws -> Int32 {
         let parsed = try ImageReference(reference)
         let credentials = try await RegistryLogins().credentials(for: parsed)
         return try await global.connect { client in
+            if force {
+                let progress = Progress(quiet: global.quiet)
+                defer { progress.clear() }
+                let image = try await client.images.update(
+                    parsed, name: name, plainHTTP: plainHTTP, credentials: credentials
+                ) { progress.show($0) }.image
+                try global.printed.mutated(image, name: image.metadata.name)
+                return 0
+            }
             let asked =
                 if insecure {
                     try await client.images.pull(CatalogReference(reference, insecure: true), name: name)

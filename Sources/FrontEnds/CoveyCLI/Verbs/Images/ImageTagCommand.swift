@@ -14,6 +14,9 @@ struct ImageTagCommand: ClientVerb {
 
     @OptionGroup var global: GlobalOptions
 
+    @Flag(name: .shortAndLong, help: "Take the name from the image that has it, which becomes untagged.") var force =
+        false
+
     @Argument(help: "The image.")
     var image: String
 
@@ -21,6 +24,10 @@ struct ImageTagCommand: ClientVerb {
     var name: String
 
     func perform(with client: CoveyClient) async throws {
+        if force {
+            return try global.printed.mutated(
+                try await client.images.assign(name, to: client.images.get(image)), name: name)
+        }
         let asked = try await client.images.tag(image, as: name)
         try await client.finishShowing(asked.operation, quiet: global.quiet)
         try global.printed.mutated(try await client.images.get(asked.subject.metadata.id.description), name: name)
@@ -32,8 +39,8 @@ struct ImagePruneCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "prune", abstract: "Delete unused image data.",
         discussion: """
-            Deletes unreferenced layers and downloads, and failed images. With --all, also deletes pulled images that \
-            no VM uses. Built, registered and promoted images are always kept.
+            Deletes unreferenced layers and downloads, failed images and unused untagged ones. With --all, also \
+            deletes pulled images that no VM uses. Other images that have a name are always kept.
 
             Example: covey image prune --all --dry-run
             """)

@@ -21,7 +21,7 @@ struct VMCloneCommand: ClientVerb {
     @Argument(help: "The VM.")
     var vm: String
 
-    @Argument(help: "Name of the clone: 1 to 63 characters of a-z, 0-9 and -.")
+    @Argument(help: "Name of the clone: up to 128 letters, digits, underscores, dots and hyphens.")
     var new: String
 
     func perform(with client: CoveyClient) async throws {

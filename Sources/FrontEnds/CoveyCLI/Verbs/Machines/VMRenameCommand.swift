@@ -17,7 +17,7 @@ struct VMRenameCommand: ClientVerb {
     @Argument(help: "The VM.")
     var old: String
 
-    @Argument(help: "New name: 1 to 63 characters of a-z, 0-9 and -.")
+    @Argument(help: "New name: up to 128 letters, digits, underscores, dots and hyphens.")
     var new: String
 
     func perform(with client: CoveyClient) async throws {

@@ -25,6 +25,8 @@ struct LogsCommand: Verb {
     @Option(name: [.long, .customShort("n")], help: "Show only this many of the most recent lines, or all.")
     var tail: LineCount?
 
+    @Flag(name: .shortAndLong, help: "Put its time before each line. The console has no times.") var timestamps = false
+
     @Flag(help: "Show the serial console log.")
     var console = false
 
@@ -34,13 +36,15 @@ struct LogsCommand: Verb {
     func perform() async throws -> Int32 {
         let since = since?.start(now: wallClockTime())
         let streams = try StandardStreams()
+        let stamper = Guarded(LogStamper())
         return try await global.connect { client in
             try await client.execs.logs(
                 target.machine, exec: target.exec, console: console, follow: follow, since: since,
                 tail: tail?.limit
             ) { chunk in
                 let descriptor = chunk.stream == .stderr ? STDERR_FILENO : STDOUT_FILENO
-                try await streams.write(descriptor, chunk.bytes)
+                try await streams.write(
+                    descriptor, timestamps ? stamper.use { $0.stamp(chunk).flatMap(\.self) } : chunk.bytes)
             }
             return 0
         }

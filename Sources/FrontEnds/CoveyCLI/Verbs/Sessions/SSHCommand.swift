@@ -50,7 +50,14 @@ struct SSHCommand: Verb {
     func perform() async throws -> Int32 {
         let parts = vm.split(separator: "@", maxSplits: 1, omittingEmptySubsequences: false).map { String($0) }
         let login = parts.count == 2 ? parts[0] : user ?? "root"
-        let host = try SSHHost(parts.last ?? vm)
+        var named = try SSHHost(parts.last ?? vm)
+        // ssh turns a host name into lower case.
+        if named.machine.contains(where: \.isUppercase) {
+            named.machine = try await global.of(named).connect { [named] in
+                try await "\($0.machines.get(named.machine).metadata.id)"
+            }
+        }
+        let host = named
         let call = try await BlockingPool("covey-ssh").run { _ in try self.words(login: login, host) }
         let program = try SSHCommand.program()
         try await global.of(host).connect { client in

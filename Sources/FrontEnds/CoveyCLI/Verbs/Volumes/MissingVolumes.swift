@@ -12,7 +12,7 @@ struct MissingVolumes: Sendable {
     /// Calls `send`, which submits the request with ``steps``.
     func reporting<Response>(_ client: CoveyClient, _ send: () async throws -> Response) async throws -> Response {
         var missing: [String] = []
-        for mount in request.volumes where !quiet && !mount.readOnly {
+        for mount in request.volumes where !quiet && !mount.readOnly && !mount.volume.isEmpty {
             if try await ifFound({ try await client.volumes.get(mount.volume) }) == nil { missing.append(mount.volume) }
         }
         let response = try await send()

@@ -13,6 +13,8 @@ struct VMRemoveCommand: ClientVerb {
     @Flag(name: .shortAndLong, help: "Delete VMs even if they are running. Their volumes and shares are flushed.")
     var force = false
 
+    @Flag(help: "Also delete their anonymous volumes.") var volumes = false
+
     @Argument(help: "The VMs.")
     var vms: [String]
 
@@ -20,6 +22,7 @@ struct VMRemoveCommand: ClientVerb {
         try await forEach(vms) { name in
             let asked = try await client.machines.delete(name, force: force)
             try await client.finishShowing(asked.operation, quiet: global.quiet)
+            if volumes { try await client.volumes.deleteAnonymous(of: asked.subject) }
             try global.printed.mutated(asked.subject, name: name)
         }
     }

@@ -52,7 +52,8 @@ struct MachineOptions: ParsableArguments, Sendable {
     }
 
     struct Resources: ParsableArguments, Sendable {
-        @Option(.cpus) var cpus: Int?
+        @Option(.cpus, note: "A fraction such as 0.5 is rounded up, and sets --cpu-limit.") var cpus: CPULimit?
+        @Option(.cpuLimit) var cpuLimit: CPULimit?
         @Option(.memory, short: "m") var memory: ByteCount?
         @Option(.kernel) var kernel: String?
         @Option(.driver) var driver: DriverName?
@@ -60,7 +61,8 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Flag(.nested) var nested = false
 
         func apply(to request: inout MachineRequest) {
-            request.cpus = cpus
+            request.cpus = cpus?.cpus
+            request.cpuLimit = cpuLimit ?? cpus.flatMap { $0.isWhole ? nil : $0 }
             request.memory = memory
             request.kernel = kernel
             request.driver = driver
@@ -72,13 +74,14 @@ struct MachineOptions: ParsableArguments, Sendable {
     struct Storage: ParsableArguments, Sendable {
         @Option(.disk) var disk: ByteCount?
         @Option(.diskLimit) var diskLimit: DiskLimitArgument?
-        @Option(.volumes) var volume: [VolumeMount] = []
+        @Option(.volumes, note: "With run, PATH alone creates an anonymous volume.") var volume: [VolumeMount] = []
         @Option(.shares) var share: [SharedFolder] = []
         @Option(.scratch) var scratch: ScratchDisk?
         @Option(.tmpfs) var tmpfs: [String] = []
         @Option(.shmSize) var shmSize: ByteCount?
         @Option(.files) var file: [HostFile] = []
         @Option(.userData, completion: .file()) var userData: String?
+        @Flag(.readOnly) var readOnly = false
 
         func apply(to request: inout MachineRequest) throws {
             request.disk = disk
@@ -86,6 +89,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.volumes = volume
             request.shares = try share.map { try SharePlace(named: $0).folder }
             request.scratch = scratch
+            request.runtimeOptions.readOnlyRoot = readOnly
             request.runtimeOptions.tmpfs = try tmpfs.map { try TmpfsMount(text: $0) }
             if let shmSize { request.runtimeOptions.tmpfs.append(TmpfsMount(sharedMemory: shmSize)) }
         }
@@ -99,6 +103,10 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.egress) var egress: EgressPolicy?
         @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
         @Option(.hostname) var hostname: String?
+        @Option(.extraHosts) var addHost: [ExtraHost] = []
+        @Flag(
+            name: [.customShort("P"), .long], help: "Publish each port that the image exposes on a free loopback port.")
+        var publishAll = false
         @Option(.sshKeys, completion: .file()) var sshKey: [String] = []
 
         func validate() throws { _ = try network.networks() }
@@ -110,6 +118,8 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.egress = egress
             request.networkLimit = networkLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
             request.runtimeOptions.hostname = hostname
+            request.runtimeOptions.extraHosts = addHost
+            request.publishesAll = publishAll
             request.sshKeys = try sshKey.flatMap { try PublicKeys.read($0) }
         }
     }
@@ -139,6 +149,8 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.ttl) var ttl: TimeOrNone?
         @Option(.idleStop) var idleStop: TimeOrNone?
         @Flag(.startAtBoot) var startAtBoot = false
+        @Flag(.claimAtStart) var claimAtStart = false
+        @Flag(.forkVolumes) var forkVolumes = false
         @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
 
         func apply(to request: inout MachineRequest) throws {
@@ -149,6 +161,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.ttl = ttl?.duration
             request.idleStop = idleStop?.duration
             request.startAtBoot = startAtBoot
+            (request.claimsAtStart, request.forksVolumes) = (claimAtStart, forkVolumes)
             request.onHostShutdown = try onHostShutdown?.action
         }
     }
@@ -235,4 +248,8 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         change.life.onHostShutdown = try onHostShutdown?.action
         return change
     }
+}
+
+extension CPULimit: ExpressibleByArgument {
+    package init?(argument: String) { self.init(argument) }
 }

@@ -5,6 +5,10 @@ extension AddressBlock: ExpressibleByArgument {
     package init?(argument: String) { self.init(argument) }
 }
 
+extension ExtraHost: ExpressibleByArgument {
+    package init?(argument: String) { self.init(argument) }
+}
+
 extension IPv6Choice: ExpressibleByArgument {
     package init?(argument: String) { self.init(argument) }
 }

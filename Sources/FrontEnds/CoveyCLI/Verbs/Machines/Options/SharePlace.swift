@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import CoreFoundation
 internal import CoveyModel
 internal import Glibc
 
@@ -30,9 +31,13 @@ struct SharePlace {
             let base = String(cString: here)
             folder.hostPath = relative.isEmpty ? base : base == "/" ? "/\(relative)" : "\(base)/\(relative)"
         }
-        guard let list = opendir(folder.hostPath) else { throw SharePlace.problem(folder, errno) }
-        closedir(list)
-        guard access(folder.hostPath, X_OK) == 0 else { throw SharePlace.problem(folder, errno) }
+        var facts = stat()
+        guard stat(folder.hostPath, &facts) == 0 else { throw SharePlace.problem(folder, errno) }
+        let kind = facts.st_mode & S_IFMT
+        guard kind == S_IFDIR || kind == S_IFREG else { throw SharePlace.problem(folder, ENOTDIR) }
+        guard access(folder.hostPath, kind == S_IFDIR ? R_OK | X_OK : R_OK) == 0 else {
+            throw SharePlace.problem(folder, errno)
+        }
         self.folder = folder
     }
 
@@ -47,8 +52,8 @@ struct SharePlace {
                 resource: reference)
         case ENOTDIR:
             CoveyError(
-                .invalid, "\(path) is not a directory",
-                remedy: "copy a single file with --file \(path):\(folder.path), or share its directory",
+                .invalid, "\(path) is not a directory or a regular file",
+                remedy: "sockets and devices cannot be shared",
                 resource: reference)
         case EACCES:
             CoveyError(

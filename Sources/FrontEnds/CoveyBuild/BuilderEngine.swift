@@ -1,0 +1,48 @@
+package import CoveyClient
+package import CoveyModel
+internal import CoveySystem
+
+/// The API of the dockerd in a builder.
+package struct BuilderEngine: Sendable {
+    let client: CoveyClient
+
+    /// Sends a request, and gives `read` the response. Errors: dockerd's, for a status from 400.
+    ///
+    /// - Parameter request: The method and the target.
+    package func send<T: Sendable>(
+        _ request: String, headers: [(String, String)] = [],
+        body: (@Sendable (@escaping ByteSink) async throws -> Void)? = nil,
+        read: (inout MessageReader, GuestConnection) async throws -> T
+    ) async throws -> T {
+        try await client.streams.withConnection(Builder.name, .socket("/run/docker.sock")) { connection in
+            var fields = [("Host", "builder"), ("Connection", "close")] + headers
+            if body != nil { fields.append(("Transfer-Encoding", "chunked")) }
+            try await connection.write(
+                Array("\(request) HTTP/1.1\r\n\(fields.map { "\($0): \($1)\r\n" }.joined())\r\n".utf8))
+            // dockerd may answer before it has read the body.
+            async let head = MessageReader(connection.read)
+            if let body {
+                try await body { if !$0.isEmpty { try await connection.write(Self.chunk($0)) } }
+                try await connection.write(Self.chunk([]))
+            }
+            var response = try await head
+            guard response.status < 400 else {
+                let code: ErrorCode = [400: .invalid, 404: .notFound, 409: .conflict][response.status] ?? .failure
+                throw CoveyError(code, try await response.json()["message"]?.text ?? "the builder refused \(request)")
+            }
+            return try await read(&response, connection)
+        }
+    }
+
+    /// Makes a call without a body.
+    @discardableResult
+    package func call(_ request: String) async throws -> JSONValue {
+        try await withDeadline(.seconds(300), "waiting for the builder") {
+            try await send(request) { response, _ in try await response.json() }
+        }
+    }
+
+    private static func chunk(_ bytes: [UInt8]) -> [UInt8] {
+        Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + [13, 10]
+    }
+}

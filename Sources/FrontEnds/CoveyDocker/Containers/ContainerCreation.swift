@@ -1,0 +1,86 @@
+internal import CoveyAPI
+internal import CoveyBuild
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveySystem
+internal import HTTPTypes
+
+/// Creates a container, and what it names that is missing.
+struct ContainerCreation {
+    private static let pool = BlockingPool("covey-docker")
+
+    let call: Call
+
+    private var client: CoveyClient { call.client }
+
+    func respond() async throws {
+        let body = try await call.body()
+        let image = try await call.image(body.text("Image") ?? "").record
+        try call.checkPlatform(image.spec.architecture)
+        var request = try ContainerRequest(body, image: image, settings: call.server.settings)
+        request.vm.name = call["name"].map { String($0.trimmingPrefix("/")) }
+        request.vm.placement.node = call.server.node
+        if let wanted = request.vm.networks { request.vm.networks = try await call.resolve(wanted) }
+        for link in Set(request.links).sorted() { try await add(link: link, to: &request.vm) }
+        try await checkName(request.vm.name)
+        try await createMissing(request)
+        let created = try await client.machines.create(request.vm, steps: RunSteps(createsVolumes: true))
+        let id = created.subject.metadata.id
+        if request.vm.runtime?.dockerSocket != nil { call.server.guests.serve(id) }
+        do {
+            _ = try await withDeadline(.seconds(120), "creating the container") { [client] in
+                try await client.operations.complete(created)
+            }
+        } catch {
+            try await call.delete(created.subject, force: true, volumes: true)
+            throw error
+        }
+        try await call.reply(fields: ["Id": id.docker, "Warnings": request.warnings], status: .created)
+    }
+
+    /// Clients recognize a taken name by this text.
+    private func checkName(_ name: String?) async throws {
+        guard let name, let other = try? await client.machines.get(name), other.metadata.name == name else { return }
+        let holder = other.metadata.isDockers ? "container \"\(other.metadata.id.docker)\"" : "a VM (see covey ps -a)"
+        throw CoveyError(
+            .conflict, "Conflict. The container name \"/\(name)\" is already in use by \(holder)",
+            remedy: "remove or rename it")
+    }
+
+    /// A name that DNS has already needs no entry, and then follows a replacement of the other container.
+    private func add(link: String, to vm: inout MachineRequest) async throws {
+        let (name, alias) = link.halves(":")
+        let (other, own) = (try await call.container(name), vm.networks?.map(\.network) ?? ["default"])
+        guard let common = other.machine.spec.networks.first(where: { own.contains($0.network) }),
+            let address = common.address
+        else {
+            throw CoveyError(
+                .invalid, "cannot link to \(name), which is on another network", remedy: "join a common network")
+        }
+        guard !([other.name] + common.aliases).contains(alias ?? name) else { return }
+        vm.runtimeOptions.extraHosts.append(try parsed("\(alias ?? name)=\(address)", "Links", ExtraHost.init))
+    }
+
+    private func createMissing(_ request: ContainerRequest) async throws {
+        let names = request.vm.volumes.compactMap(\.volume.unlessEmpty)
+        guard !names.isEmpty || !request.directories.isEmpty else { return }
+        // A request that would be refused must leave nothing behind.
+        var trial = request.vm
+        trial.volumes.removeAll(where: \.readOnly)
+        _ = try await client.machines.create(trial, steps: RunSteps(createsVolumes: true), dryRun: true)
+        for name in names {
+            _ = try await call.provideVolume(name, labels: request.volumeLabels[name] ?? [dockerLabel: ""])
+        }
+        guard case .local(let uid, let gid, let groups) = call.caller else { return }
+        try await Self.pool.run { @Sendable [directories = request.directories] in
+            guard let missing = directories.filter({ !fileExists($0) }).unlessEmpty else { return }
+            // With the caller's rights. The start reports a directory that is still missing.
+            let rights = [
+                "--reuid=\(uid)", "--regid=\(gid)",
+                "--groups=" + ([gid] + groups).map(String.init).joined(separator: ","),
+            ]
+            _ = try? ProgramOutput(
+                of: ["/usr/bin/setpriv"] + rights + ["/bin/sh", "-c", #"umask 022; mkdir -p "$@""#, "sh"] + missing)
+        }
+    }
+}

@@ -1,0 +1,84 @@
+internal import CoveyBuild
+internal import CoveyClient
+internal import CoveyModel
+
+extension ContainerRequest {
+    /// The attachments have the client's names or ids of their networks.
+    mutating func addNetworks() throws {
+        try body.refuse("Domainname", because: "give the full name with --hostname")
+        vm.runtimeOptions.hostname = try body.text("Hostname")
+        vm.runtimeOptions.extraHosts = try host.texts("ExtraHosts").map { try parsed($0, "ExtraHosts", ExtraHost.init) }
+        if vm.runtimeOptions.extraHosts.contains(where: { $0.address == nil }) {
+            warnings.append("host-gateway answers only after covey network set NETWORK --host-access")
+        }
+        let mode = try body.flag("NetworkDisabled") ? "none" : host.text("NetworkMode") ?? "default"
+        guard mode != "host", !mode.hasPrefix("container:") else {
+            throw CoveyError.refusing(
+                "NetworkMode=\(mode)",
+                "each container has its own kernel; publish ports with -p, or join a common network")
+        }
+        if mode == "none" {
+            vm.networks = []
+            return
+        }
+        let config = try body.object("NetworkingConfig")
+        let (names, endpoints) = try (config.keys("EndpointsConfig"), config.object("EndpointsConfig"))
+        let first = mode == "default" && !names.isEmpty && !names.contains(mode) ? [] : [mode]
+        var attachments = try (first + names.filter { $0 != mode }).map {
+            try NetworkAttachment($0, endpoint: endpoints.object($0))
+        }
+        if let mac = try body.text("MacAddress") { attachments[0].mac = try parsed(mac, "MacAddress", MACAddress.init) }
+        links = try host.texts("Links") + names.flatMap { try endpoints.object($0).texts("Links") }
+        if host.given["Links"] != nil { warnings.append("Links add host names, but no environment variables") }
+        // Nil also works on a host without networking.
+        vm.networks = attachments == [NetworkAttachment(network: "default")] ? nil : attachments
+    }
+
+    mutating func addPorts() throws {
+        let (bindings, anywhere) = (try host.object("PortBindings"), IPAddress.v4(IPv4Address(bits: 0)))
+        func port(_ key: String) throws -> PublishedPort { try parsed("0:\(key)", "PortBindings", PublishedPort.init) }
+        for key in try host.keys("PortBindings") {
+            for binding in try bindings.objects(key).unlessEmpty ?? [Fields(nil)] {
+                var port = try port(key)
+                port.bind = try binding.text("HostIp").map { try parsed($0, "HostIp", IPAddress.init) } ?? anywhere
+                let number = try binding.text("HostPort") ?? "0"
+                guard let hostPort = UInt16(number) else {
+                    throw CoveyError.refusing("HostPort=\(number)", "name one port, or none for a free one")
+                }
+                port.hostPort = hostPort
+                vm.ports.append(port)
+            }
+        }
+        try PublishedPort.check(vm.ports)
+        for key in try exposedPorts() where try host.flag("PublishAllPorts") && vm.networks != [] {
+            var port = try port(key)
+            port.bind = anywhere
+            if !vm.ports.contains(where: { $0.guestPort == port.guestPort && $0.transport == port.transport }) {
+                vm.ports.append(port)
+            }
+        }
+    }
+
+    func exposedPorts() throws -> [String] {
+        try Set((image.exposedPorts + body.keys("ExposedPorts")).map { $0.contains("/") ? $0 : "\($0)/tcp" }).sorted()
+    }
+}
+
+extension NetworkAttachment {
+    init(_ network: String, endpoint: Fields) throws {
+        self.init(network: network)
+        let addresses = try endpoint.object("IPAMConfig")
+        try endpoint.refuse("DriverOpts", because: "there is one network driver, without options")
+        try addresses.refuse("LinkLocalIPs", because: "a container has one address of each version on a network")
+        address = try addresses.text("IPv4Address").map { try parsed($0, "IPv4Address", IPv4Address.init) }
+        address6 = try addresses.text("IPv6Address").map { try parsed($0, "IPv6Address", IPv6Address.init) }
+        mac = try endpoint.text("MacAddress").map { try parsed($0, "MacAddress", MACAddress.init) }
+        aliases = try endpoint.texts("Aliases")
+    }
+}
+
+/// Errors: ``ErrorCode/invalid``, naming the field.
+func parsed<Value>(_ text: String, _ field: String, _ parse: (String) -> Value?) throws -> Value {
+    guard let value = parse(text) else { throw CoveyError(.invalid, "\"\(text)\" is not valid in \(field)") }
+    return value
+}

@@ -1,0 +1,65 @@
+internal import CoveyModel
+
+/// Sorts the fields of `HostConfig` into those that are followed, those that get a warning, and those that are refused.
+enum HostOptions {
+    private static let followed: Set<String> = [
+        "AutoRemove", "Binds", "ConsoleSize", "ContainerIDFile", "CpuPeriod", "CpuQuota", "ExtraHosts", "Init", "Links",
+        "LogConfig", "Memory",
+        "Mounts", "NanoCpus", "NetworkMode", "PortBindings", "PublishAllPorts", "ReadonlyRootfs", "RestartPolicy",
+        "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits",
+        // Root has every right inside its VM.
+        "CapAdd", "Privileged",
+    ]
+
+    /// Values that ask for what a VM has anyway.
+    private static let defaults: [String: [JSONValue]] = [
+        "CgroupnsMode": ["private"], "IpcMode": ["private", "shareable"], "Isolation": ["default"],
+        "MemorySwap": [.integer(-1)],
+        "MemorySwappiness": [.integer(-1)], "PidsLimit": [.integer(-1)], "Runtime": ["runc", "covey"],
+        "VolumeDriver": ["local"],
+    ]
+
+    private static let warned = table([
+        "BlkioWeight CpuShares CpusetCpus CpusetMems KernelMemoryTCP MemoryReservation MemorySwap MemorySwappiness OomKillDisable OomScoreAdj PidsLimit":
+            "a VM is limited by --cpus and --memory",
+        "CapDrop MaskedPaths ReadonlyPaths SecurityOpt":
+            "the VM is the boundary; drop privileges inside it with --user",
+    ])
+
+    private static let refused = table([
+        "Cgroup CgroupParent CgroupnsMode IpcMode PidMode UTSMode UsernsMode":
+            "each container has its own kernel; run the processes in one container, or on the host",
+        "DeviceCgroupRules DeviceRequests Devices":
+            "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option",
+        "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps":
+            "use covey vm set --disk-limit",
+        "Dns DnsOptions DnsSearch": "use --add-host, or the daemon's setting network.resolvers",
+        "GroupAdd": "use --user USER:GROUP, or add the user to the group in the image",
+        "VolumesFrom": "name each volume with -v; a volume has one writer at a time",
+    ])
+
+    /// The warnings for a container. Errors: ``ErrorCode/unsupported``, also for a field that is not known.
+    static func check(_ host: Fields) throws -> [String] {
+        var warnings: [String] = []
+        for (key, value) in host.given.sorted(by: { $0.key < $1.key })
+        where !followed.contains(key) && defaults[key]?.contains(value) != true {
+            guard let reason = warned[key] else {
+                throw CoveyError.refusing(key + (value.text.map { "=\($0)" } ?? ""), refused[key] ?? "omit the option")
+            }
+            warnings.append("\(key) has no effect: \(reason)")
+        }
+        let log = try host.object("LogConfig")
+        let driver = try log.text("Type") ?? "json-file"
+        guard ["json-file", "local", "none"].contains(driver) else {
+            throw CoveyError.refusing("the log driver \(driver)", "read the output with docker logs")
+        }
+        if driver == "none" || log.given["Config"] != nil {
+            warnings.append("LogConfig has no effect: Covey keeps and limits the output")
+        }
+        return warnings
+    }
+
+    private static func table(_ rows: [String: String]) -> [String: String] {
+        Dictionary(rows.flatMap { keys, text in keys.split(separator: " ").map { (String($0), text) } }) { $1 }
+    }
+}

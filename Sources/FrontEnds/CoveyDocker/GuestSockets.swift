@@ -1,0 +1,75 @@
+internal import CoveyBuild
+internal import CoveyClient
+internal import CoveyModel
+internal import CoveySystem
+internal import Logging
+
+/// Relays the Docker socket of each container that mounts one to a listener whose callers are guests.
+final class GuestSockets: Sendable {
+    /// That listener.
+    let socket: String
+    private let logger: Logger
+    private let wanted = Guarded(Set<MachineID>())
+    private let changes = Signal()
+
+    init(socket: String, logger: Logger) { (self.socket, self.logger) = (socket, logger) }
+
+    /// Serves a container's socket until the container is deleted.
+    func serve(_ id: MachineID) {
+        wanted.use { _ = $0.insert(id) }
+        changes.notify()
+    }
+
+    /// Runs until it is cancelled.
+    func run(_ client: CoveyClient) async {
+        let (updates, served) = (changes.subscribe(), Guarded(Set<MachineID>()))
+        await retrying {
+            let node = try await client.nodes.local().metadata.id
+            for machine in try await client.machines.list(labels: [dockerLabel: ""])
+            where machine.spec.runtime?.dockerSocket != nil && machine.status.node ?? node == node {
+                serve(machine.metadata.id)
+            }
+        }
+        await withDiscardingTaskGroup { group in
+            for await _ in updates {
+                for id in wanted.use({ exchange(&$0, with: []) }) where served.use({ $0.insert(id).inserted }) {
+                    group.addTask {
+                        await self.retrying { try await self.relay(id, client) }
+                        served.use { _ = $0.remove(id) }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns when the container is gone, and throws when its run ends.
+    private func relay(_ id: MachineID, _ client: CoveyClient) async throws {
+        guard
+            let path = try await client.machines.watchUntil(id, until: { $0.status.phase == .running && $0.isReady })?
+                .spec.runtime?.dockerSocket
+        else { return }
+        let reactor = try Reactor()
+        defer { reactor.shutdown() }
+        try await client.streams.serve("\(id)", at: .socket(path)) { [socket] guest, first in
+            let host = try await ByteStream.connect(to: socket, reactor: reactor)
+            try await untilFirst {
+                try await host.write(first)
+                while let bytes = try await guest.read() { try await host.write(bytes) }
+                host.endOutput()
+                try await waitForCancellation()
+            } or: {
+                while let bytes = try await host.read().unlessEmpty { try await guest.write(bytes) }
+                try await guest.close()
+            }
+        }
+    }
+
+    private func retrying(_ body: () async throws -> Void) async {
+        while !Task.isCancelled {
+            do { return try await body() } catch {
+                logger.debug("a guest's Docker socket is not served", metadata: ["error": "\(error)"])
+                try? await Task.sleep(for: .seconds(1))
+            }
+        }
+    }
+}

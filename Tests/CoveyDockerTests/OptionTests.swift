@@ -1,0 +1,80 @@
+import CoveyModel
+import Testing
+
+@testable import CoveyDocker
+
+/// The request for a container of an image with an entrypoint, a port and a volume.
+func translate(_ json: String) throws -> ContainerRequest {
+    var image = Image(
+        metadata: Metadata(
+            id: ImageID(high: 1, low: 1), name: "app:latest", tenant: "default", createdAt: Timestamp(milliseconds: 0)),
+        spec: ImageSpec(source: .builtIn), status: ImageStatus(state: .ready))
+    image.status.configuration = ImageConfiguration(entrypoint: ["entry"], command: ["serve"])
+    (image.status.configuration.exposedPorts, image.status.configuration.volumes) = (["80/tcp"], ["/data/"])
+    return try ContainerRequest(
+        Fields(json: Array(json.utf8)), image: image,
+        settings: DockerSettings(socket: "/s", group: nil, memory: .gibibytes(1)))
+}
+
+@Suite struct OptionTests {
+    @Test(
+        "the command is put together as Docker does it",
+        arguments: [
+            (#"{"Cmd": null, "Entrypoint": null}"#, ["entry", "serve"]), (#"{"Cmd": "a"}"#, ["entry", "a"]),
+            (#"{"Entrypoint": ["e"]}"#, ["e"]),
+            (#"{"Entrypoint": [""], "Cmd": ["a"]}"#, ["a"]), (#"{"Entrypoint": []}"#, ["serve"]),
+        ])
+    func command(json: String, arguments: [String]) throws {
+        #expect(try translate(json).vm.program?.arguments == arguments)
+    }
+
+    @Test(
+        "what a VM cannot do is refused by name, with an alternative",
+        arguments: [
+            (#""PidMode": "host""#, "PidMode=host"), (#""NetworkMode": "container:a""#, "NetworkMode"),
+            (#""Devices": [{}]"#, "Devices"),
+            (#""FutureOption": 1"#, "FutureOption"), (#""Binds": ["/a:/b:rshared"]"#, "rshared"),
+            (#""LogConfig": {"Type": "syslog"}"#, "syslog"),
+            (#""Mounts": [{"Type": "volume", "VolumeOptions": {"Subpath": "a"}}]"#, "Subpath"),
+        ])
+    func refused(field: String, name: String) throws {
+        let error = try #require(throws: CoveyError.self) { try translate(#"{"HostConfig": {\#(field)}}"#) }
+        #expect(error.code == .unsupported && error.message.contains(name) && error.remedy != nil)
+    }
+
+    @Test("unset values pass, and a hint without effect is a warning")
+    func unset() throws {
+        let request = try translate(
+            #"{"HostConfig": {"PidMode": "", "Devices": [], "Dns": null, "MemorySwappiness": -1, "Memory": 0, "CpuShares": 2}}"#
+        )
+        #expect(request.warnings.map { $0.halves(" ").name } == ["CpuShares"])
+        #expect(request.vm.memory == .gibibytes(1) && request.vm.volumes == [VolumeMount(volume: "", path: "/data")])
+    }
+
+    @Test("mounts, ports and CPUs are translated, and no variable's value is stored twice")
+    func translated() throws {
+        let vm = try translate(
+            """
+            {"Env": ["KEY=hunter2"], "Volumes": {"/data": {}}, "HostConfig": {"Binds": ["v:/data", "/s:/sock"], "NanoCpus": 1500000000,
+             "PublishAllPorts": true, "PortBindings": {"53/udp": [{"HostIp": "127.0.0.1", "HostPort": "5353"}]}}}
+            """
+        ).vm
+        #expect(vm.volumes.map(\.volume) == ["v"] && vm.shares.isEmpty && vm.runtime?.dockerSocket == "/sock")
+        #expect(vm.ports.map(\.description) == ["127.0.0.1:5353:53/udp", "0.0.0.0:0:80"])
+        #expect(vm.cpus == 2 && vm.cpuLimit?.millis == 1500)
+        #expect(vm.environment == ["KEY": "hunter2"] && vm.annotations?["docker"]?.contains("hunter2") == false)
+    }
+
+    @Test("filters come in two forms, all labels must match, and an unknown filter is refused")
+    func filters() throws {
+        for json in [#"{"label": ["a", "b=1"]}"#, #"{"label": {"a": true, "b=1": true}}"#] {
+            let filters = try Filters(json, known: ["label"])
+            let cases = [["a": "", "b": "1"], ["a": "", "b": "2"], ["b": "1"]]
+            #expect(
+                cases.map { filters.allows(labels: $0, created: Timestamp(milliseconds: 0)) } == [true, false, false])
+            #expect(throws: CoveyError.self) { try Filters(json, known: []) }
+        }
+        let names = try Filters(#"{"name": ["^/?web$", "db\\.[0-9]"]}"#, known: ["name"])
+        #expect(try ["web", "web2", "a-db.1", "db-1"].map(names.allows(name:)) == [true, false, true, false])
+    }
+}
