@@ -13,6 +13,7 @@ from .cluster import cluster_port, failover, forwarding, overlay, placements, sc
 from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
 from .density import interfaces, stopped_vms
+from .docker import build, docker_run
 from .figures import alone, against
 from .forks import fork_many, fork_memory, forks, snapshot_pause, starts
 from .http_api import http
@@ -310,4 +311,6 @@ SUITES = {
     "task-run": (task_run, True, False),
     "task-rate": (task_rate, False, True),
     "metrics": (metrics, False, True),
+    "docker-run": (docker_run, False, False),
+    "build": (build, False, False),
 }

@@ -216,7 +216,7 @@ struct VolumeTests {
         "bad input gets one clear error, a remedy and the documented code",
         arguments: [
             (2, ["volume", "create", "zero", "--size", "0"]), (2, ["volume", "create", "huge", "--size", "9000T"]),
-            (2, ["volume", "create", "Not_A_Label", "--size", "1G"]), (3, ["volume", "rm", "nobody"]),
+            (2, ["volume", "create", "not/a/name", "--size", "1G"]), (3, ["volume", "rm", "nobody"]),
             (3, ["volume", "inspect", "nobody"]), (3, ["volume", "attach", "nobody", "web:/data"]),
             (3, ["vm", "create", "--volume", "nobody:/data", "busybox"]),
             (2, ["vm", "create", "--scratch", "0", "busybox"]),

@@ -1,0 +1,70 @@
+"""Docker's CLI and builds."""
+
+import subprocess
+import time
+from pathlib import Path
+
+from .daemon import Daemon
+from .defaults import default_daemon
+from .figures import Figure, against
+
+DOCKERFILE = """FROM base
+ARG ROUND
+COPY . /src
+RUN head -c 4000000 /dev/urandom | gzip >/data
+RUN sha256sum /data >/sum
+"""
+
+
+def seconds(command: list[str], environment: dict[str, str]) -> float:
+    start = time.monotonic()
+    subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, timeout=900, check=True)
+    return time.monotonic() - start
+
+
+def docker_run(_: None, rounds: int, programs: str) -> list[Figure]:
+    """`docker run --rm IMAGE true` and `covey run --rm IMAGE true` in turns, from a process's start to its end."""
+    with default_daemon(programs) as daemon:
+        script = Path(__file__).parents[2] / "scripts/debian13"
+        subprocess.run([script, "fetch", f"{daemon.folder}/cli", "docker-cli"], check=True)
+        daemon.run("image", "tag", "busybox", "base")
+        docker = f"{daemon.folder}/cli/root/usr/bin/docker"
+        environment = daemon.environment | {
+            "DOCKER_HOST": f"unix://{daemon.root}/covey-docker.sock",
+            "DOCKER_CONFIG": daemon.folder,
+        }
+        commands = [[docker, "run"], [daemon.covey, "run", "-m", "1G"], [daemon.covey, "run"]]
+        # The first rounds build the boot template for 1G.
+        times = [
+            [1000 * seconds([*command, "--rm", "base", "true"], environment) for command in commands]
+            for _ in range(4 + 5 * rounds)
+        ][4:]
+    ours, same, default = map(list, zip(*times, strict=True))
+    return [
+        against("docker-run", ours, same, "ms", "covey run -m 1G"),
+        against("docker-run.defaults", ours, default, "ms", "covey run"),
+    ]
+
+
+def build(_: None, rounds: int, programs: str) -> list[Figure]:
+    """`covey build`, with its import, and buildx inside the running builder, in turns. Two steps miss the cache."""
+    # The builder's image needs the package mirror, which a daemon in a namespace of its own does not reach.
+    with Daemon(programs) as daemon:
+        context = Path(daemon.folder, "context")
+        context.mkdir()
+        (context / "Dockerfile").write_text(DOCKERFILE)
+        daemon.run("run", "--rm", "busybox", "true")
+        daemon.run("image", "tag", "busybox", "base")
+        # It leaves the base image in the builder, under a name that needs no mirror.
+        (context / "First").write_text("FROM base\n")
+        daemon.run("build", "-t", "base", "-f", f"{context}/First", str(context), limit=1200)
+        daemon.run("cp", str(context), "covey-builder:/context")
+        outside = [daemon.covey, "build", "-t", "app", str(context)]
+        buildx = "/usr/libexec/docker/cli-plugins/docker-buildx"
+        inside = [daemon.covey, "exec", "covey-builder", "--", buildx, "build", "/context"]
+        ours, theirs = [], []
+        for number in range(rounds):
+            ours.append(seconds([*outside, f"--build-arg=ROUND=a{number}"], daemon.environment))
+            theirs.append(seconds([*inside, f"--build-arg=ROUND=b{number}"], daemon.environment))
+        daemon.run("rm", "-f", "covey-builder")
+    return [against("build", ours, theirs, "s", "buildx in the builder")]

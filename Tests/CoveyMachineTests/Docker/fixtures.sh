@@ -1,0 +1,23 @@
+#!/bin/bash
+# Downloads what the long tests need: fixtures.sh DIRECTORY
+set -euo pipefail
+cd "$1"
+# shellcheck disable=SC2016 # apt expands the format itself.
+mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian' | sed -n 1p)
+bootstrap() {
+    unshare --mount --propagation private --pid --fork --kill-child --mount-proc \
+        mmdebstrap --quiet --mode=root --dpkgopt=force-unsafe-io --keyring=/usr/share/keyrings/debian-archive-keyring.gpg \
+        --variant="$2" --include="$4" "$3" "$1" "deb $mirror $3 main"
+}
+# The tests' daemon has no route to a mirror, so it cannot create the builder's image itself.
+bootstrap builder minbase trixie docker.io,docker-cli,docker-buildx
+bootstrap python extract bookworm python3,python3-psycopg2,dash
+rm -r python/usr/share python/var
+command -v micromamba >/dev/null || { echo "error: Compose 5 comes from conda-forge; install micromamba" >&2 && exit 1; }
+micromamba create -q -y -p "$PWD/conda" -c conda-forge 'docker-cli>=29' 'docker-compose>=5'
+python3 -m venv venv
+venv/bin/pip -q install docker==7.2.0 pytest pytest-timeout paramiko 'testcontainers==4.15.*' redis pg8000
+# Later releases come without their tests.
+venv/bin/pip -q download --no-deps --no-binary docker docker==7.0.0
+mkdir docker-py
+tar -xf docker-7.0.0.tar.gz -C docker-py --strip-components 1 docker-7.0.0/tests

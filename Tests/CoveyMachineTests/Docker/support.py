@@ -1,0 +1,77 @@
+"""Runs stock clients against the daemon in DOCKER_HOST and COVEY_HOST."""
+
+import json
+import os
+import shlex
+import subprocess
+import tempfile
+import time
+import unittest
+import urllib.request
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+SOCKET = os.environ["DOCKER_HOST"].removeprefix("unix://")
+REGISTRY = os.environ["REGISTRY"]
+
+
+def run(line, *more, code=0, timeout=900, **options):
+    """Standard output, or standard error if the command is to fail."""
+    options.setdefault("input", "")
+    done = subprocess.run(
+        [*shlex.split(line), *more], capture_output=True, text=True, timeout=timeout, check=False, **options
+    )
+    assert done.returncode == code, f"{line} {more}: exit code {done.returncode}\n{done.stdout}{done.stderr}"
+    return (done.stderr if code else done.stdout).strip()
+
+
+def eventually(check):
+    deadline = time.monotonic() + 180
+    while True:
+        try:
+            result = check()
+            assert result
+            return result
+        except (AssertionError, OSError):
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.3)
+
+
+def fetch(port, path="/"):
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://127.0.0.1:{port}{path}", timeout=60) as response:
+        return response.read().decode().strip()
+
+
+def inspect(name):
+    return json.loads(run("docker inspect", name))[0]
+
+
+def clean_up():
+    for name in run("covey ps -aq").split():
+        if name != "covey-builder":
+            subprocess.run(["covey", "rm", "-f", name], capture_output=True, timeout=120, check=False)
+    run("docker volume prune -af")
+    run("docker network prune -f")
+
+
+class Case(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.addCleanup(clean_up)
+
+    def write(self, name, text):
+        path = self.directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def background(self, line):
+        process = self.enterContext(
+            subprocess.Popen(shlex.split(line), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+        )
+        self.addCleanup(process.kill)
+        return process

@@ -1,0 +1,91 @@
+import CoveyModel
+import CoveySystem
+import Testing
+
+@Suite("Docker's clients", .tags(.machine))
+struct DockerAPITests {
+    @Test("the CLI and Compose run containers as VMs")
+    func daily() async throws { try await DockerClients.run("daily", isLong: false) }
+}
+
+@Suite("Docker's clients, with a builder", .tags(.machine), .serialized)
+struct LongDockerAPITests {
+    @Test("Dockerfiles build, and dockerd gives the CLI the same results")
+    func builds() async throws { try await DockerClients.run("builds") }
+
+    @Test("Compose and Testcontainers run real software")
+    func projects() async throws { try await DockerClients.run("projects") }
+
+    @Test("docker-py's own tests pass")
+    func dockerPy() async throws { try await DockerClients.run("docker_py") }
+
+    @Test("a tenant's first build creates its builder, within its quota", .host(networking: false))
+    func firstBuild() async throws {
+        let host = try await TestHost.current()
+        let context = "\(host.folder)/context"
+        try await runScript(
+            #"mkdir "$1"; cp /bin/busybox "$1/sh"; printf 'FROM scratch\nCOPY sh /bin/\nRUN echo echo built >/x' >"$1/Dockerfile""#,
+            context)
+        try await host.succeed("kernel", "share", host.succeed("kernel", "ls", "-q").lines[0])
+        try await host.succeed("tenant", "create", "team")
+        try await host.succeed("quota", "set", "team", "--memory", "1G")
+        let build = ["build", "--tenant", "team", "-t", "app", context]
+        let refused = try await host.run(build, limit: .seconds(900))
+        #expect(refused.code == 7 && refused.error.contains("Creating the builder's image"), "\(refused)")
+        try await host.succeed("quota", "set", "team", "--memory", "4G")
+        let built = try await host.run(build, limit: .seconds(900))
+        #expect(built.lines == ["app:latest"], "\(built)")
+        #expect(try await host.succeed("run", "--rm", "--tenant", "team", "app", "sh", "/x").lines == ["built"])
+        #expect(try await host.succeed("ps", "-aq").lines == [])
+        try await host.succeed("rm", "-f", "--tenant", "team", "covey-builder")
+    }
+}
+
+/// Runs a Python module of the directory `Docker` against a new daemon, whose mirror of Docker Hub is on loopback.
+private enum DockerClients {
+    private static let scripts = "\(Programs.checkout)/Tests/CoveyMachineTests/Docker"
+
+    static func run(_ module: String, isLong: Bool = true) async throws {
+        let packages = ["docker-cli", "docker-compose", "docker-buildx"]
+        let clients =
+            try await RunCache.persistent("docker-clients", recipe: "\(packages)") {
+                try await SoftwareScope.build(["\(Programs.checkout)/scripts/debian13", "fetch", $0] + packages)
+            } + "/root/usr"
+        let (fixtures, software) = isLong ? try await (fixtures(), SoftwareScope.root()) : ("", "")
+        try await TestNetwork.with { network in
+            let registry = try await TestRegistry(in: network)
+            defer { withExtendedLifetime(registry) {} }
+            if isLong { try await runScript(#"cp -a "$1/../storage" "$2/""#, software, registry.folder) }
+            try await SoftwareScope.build(network.enterHost + ["\(scripts)/publish.sh", registry.host])
+            let configuration = "registry:\n  mirrors: docker.io=http://\(registry.host)\n"
+            try await TestHost.with(configuration: configuration, in: network, kernel: true) { host in
+                if isLong {
+                    try await host.succeed(
+                        "image", "register", "covey-builder", "\(fixtures)/builder", "--init", "none",
+                        limit: .seconds(600))
+                }
+                try await runScript(
+                    #"mkdir "$1/docker"; ln -s "$2/libexec/docker/cli-plugins" "$1/docker/""#, host.folder, clients)
+                let environment = [
+                    "-i", "PATH=\(host.programs.folder):\(clients)/bin:/usr/sbin:/usr/bin", "HOME=\(host.folder)",
+                    "COVEY_HOST=\(host.socket)",
+                    "DOCKER_HOST=unix://\(host.root)/covey-docker.sock", "DOCKER_CONFIG=\(host.folder)/docker",
+                    "REGISTRY=\(registry.host)",
+                    "FIXTURES=\(fixtures)", "PYTHONPATH=\(scripts)", "PYTHONDONTWRITEBYTECODE=1",
+                ]
+                let python = isLong ? "\(fixtures)/venv/bin/python" : "python3"
+                let outcome = try await runProgram(
+                    "env", environment + network.enterHost + [python, "-m", "unittest", "-v", module],
+                    limit: .seconds(1750))
+                print(outcome.text)
+                #expect(outcome.code == 0, "\(outcome.error)")
+            }
+        }
+    }
+
+    private static func fixtures() async throws -> String {
+        try await RunCache.persistent("docker-fixtures", recipe: readText("\(scripts)/fixtures.sh")) {
+            try await SoftwareScope.build(["\(scripts)/fixtures.sh", $0])
+        }
+    }
+}
