@@ -26,7 +26,7 @@ extension TestServer {
         var spec = MachineSpec(image: "busybox")
         change(&spec)
         let machine = try await repositories.machines.create(
-            .standard, name: name, spec: spec, node: node, requestID: "vm-\(name)"
+            .standard, name: name, spec: spec, node: node, requestID: "vm-\(name.prefix(64))"
         ).machine
         return try await repositories.machines.updateStatus(machine.metadata.id) { status in
             status.phase = .running

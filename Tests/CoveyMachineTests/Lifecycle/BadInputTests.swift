@@ -20,7 +20,7 @@ struct BadInputTests {
         arguments: [
             Refusal("vm create nosuch", 3), Refusal("run --rm nosuch -- true", 125),
             Refusal("vm create --kernel nosuch busybox", 3), Refusal("run --kernel nosuch busybox -- true", 125),
-            Refusal("vm create --name Bad_Name busybox", 2), Refusal("run --name Bad_Name busybox -- true", 125),
+            Refusal("vm create --name bad+name busybox", 2), Refusal("run --name bad+name busybox -- true", 125),
             Refusal("vm create --name -x busybox", 2), Refusal("vm create --cpus 0 busybox", 2),
             Refusal("vm create --cpus 100000 busybox", 2), Refusal("vm create --cpus many busybox", 2),
             Refusal("vm create --memory 0 busybox", 2), Refusal("vm create --memory 1K busybox", 2),

@@ -122,7 +122,7 @@ struct ShareTests {
         try makeFolder("\(host.folder)/closed", mode: 0o700)
         try check("symlink") { symlink("\(host.folder)/closed", "\(shared)/link") }
         let wrong: [(share: [String], code: Int32)] = [
-            (["\(host.folder)/missing:/src"], 3), (["/etc/hostname:/src"], 2), (["\(host.folder)/closed:/src"], 6),
+            (["\(host.folder)/missing:/src"], 3), (["/dev/null:/src"], 2), (["\(host.folder)/closed:/src"], 6),
             (["\(shared)/link:/src"], 6), (["\(shared):/"], 2), (["\(shared):work"], 2),
             (["\(shared):/proc/x"], 2), (["\(shared):/a", "/tmp:/a/"], 2), ([shared], 2), ([":/a"], 2),
         ]
