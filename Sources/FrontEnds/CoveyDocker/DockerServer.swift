@@ -45,6 +45,7 @@ package struct DockerServer: Sendable {
             do { try await serve() } catch  where !Task.isCancelled {
                 logger.error(
                     "cannot serve the Docker API", metadata: ["socket": "\(settings.socket)", "error": "\(error)"])
+                // Back off: no event says that the socket can be bound again.
                 try? await Task.sleep(for: pause)
                 pause = min(pause * 2, .seconds(300))
             } catch { return }

@@ -68,6 +68,7 @@ final class GuestSockets: Sendable {
         while !Task.isCancelled {
             do { return try await body() } catch {
                 logger.debug("a guest's Docker socket is not served", metadata: ["error": "\(error)"])
+                // No event says that the cause has gone.
                 try? await Task.sleep(for: .seconds(1))
             }
         }

@@ -24,6 +24,7 @@ enum UsageRoutes {
             if !streams, previous != nil || call.flag("one-shot") { return try await call.reply(entry) }
             if streams { try await call.emit(entry) }
             previous = sample
+            // Docker's clients expect one sample a second.
             try await Task.sleep(for: .seconds(1))
             guard let now = try await ifFound({ [id = container.id] in try await call.container(id) }) else {
                 return try await streams ? call.exchange.endStream() : call.reply(entry)

@@ -70,5 +70,6 @@ enum OutputRoutes {
 /// Runs `body`, and ends it without an error at a time.
 func run(until end: Timestamp?, _ body: @escaping @Sendable () async throws -> Void) async throws {
     guard let end else { return try await body() }
+    // The client chooses the time; the cap keeps a distant one from overflowing the clock.
     try await untilFirst(body) { try await Task.sleep(for: min(end.since(wallClockTime()), .seconds(1 << 30))) }
 }
