@@ -64,7 +64,10 @@ package struct BuilderImages: Sendable {
     }
 
     private func fetch(_ id: ContentDigest) async throws -> Image {
-        try await client.images.add { write in
+        guard try await engine.call("GET /images/\(id)/json")["RootFS"]?["Layers"]?.elements?.isEmpty == false else {
+            throw CoveyError(.unsupported, "the built image has no layers", remedy: "add a file to it with COPY")
+        }
+        return try await client.images.add { write in
             try await engine.send("GET /images/\(id)/get") { response, _ in
                 while let part = try await response.next() { try await write(part) }
             }

@@ -39,7 +39,8 @@ struct DockerImage: Sendable {
 
     var details: JSONValue {
         common.with([
-            "Parent": "", "Created": "\(created)", "Config": record.status.configuration.oci, "Os": "linux",
+            "Parent": "", "Created": "\(created)",
+            "Config": record.status.configuration.oci.with(["OnBuild": JSONValue.null]), "Os": "linux",
             "Architecture": record.spec.architecture.goName,
             "RootFS": JSONValue.fields(["Type": "layers", "Layers": record.status.origin?.layers.map(\.digest) ?? []]),
         ])
