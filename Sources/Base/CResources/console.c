@@ -22,6 +22,12 @@ static const covey_text_file files[] = {
     {"lib/live.js", (const char *)(const unsigned char[]){
 #embed "console/lib/live.js" suffix(, 0)
     }},
+    {"lib/names.js", (const char *)(const unsigned char[]){
+#embed "console/lib/names.js" suffix(, 0)
+    }},
+    {"lib/queue.js", (const char *)(const unsigned char[]){
+#embed "console/lib/queue.js" suffix(, 0)
+    }},
     {"lib/router.js", (const char *)(const unsigned char[]){
 #embed "console/lib/router.js" suffix(, 0)
     }},
@@ -30,6 +36,12 @@ static const covey_text_file files[] = {
     }},
     {"lib/stores.js", (const char *)(const unsigned char[]){
 #embed "console/lib/stores.js" suffix(, 0)
+    }},
+    {"lib/tar.js", (const char *)(const unsigned char[]){
+#embed "console/lib/tar.js" suffix(, 0)
+    }},
+    {"lib/tenants.js", (const char *)(const unsigned char[]){
+#embed "console/lib/tenants.js" suffix(, 0)
     }},
     {"main.js", (const char *)(const unsigned char[]){
 #embed "console/main.js" suffix(, 0)
@@ -52,11 +64,26 @@ static const covey_text_file files[] = {
     {"ui/dialog.js", (const char *)(const unsigned char[]){
 #embed "console/ui/dialog.js" suffix(, 0)
     }},
+    {"ui/download.js", (const char *)(const unsigned char[]){
+#embed "console/ui/download.js" suffix(, 0)
+    }},
+    {"ui/file-viewer.js", (const char *)(const unsigned char[]){
+#embed "console/ui/file-viewer.js" suffix(, 0)
+    }},
+    {"ui/files.js", (const char *)(const unsigned char[]){
+#embed "console/ui/files.js" suffix(, 0)
+    }},
+    {"ui/log-lines.js", (const char *)(const unsigned char[]){
+#embed "console/ui/log-lines.js" suffix(, 0)
+    }},
     {"ui/logs.js", (const char *)(const unsigned char[]){
 #embed "console/ui/logs.js" suffix(, 0)
     }},
     {"ui/page.js", (const char *)(const unsigned char[]){
 #embed "console/ui/page.js" suffix(, 0)
+    }},
+    {"ui/selection.js", (const char *)(const unsigned char[]){
+#embed "console/ui/selection.js" suffix(, 0)
     }},
     {"ui/shell.js", (const char *)(const unsigned char[]){
 #embed "console/ui/shell.js" suffix(, 0)
@@ -112,6 +139,9 @@ static const covey_text_file files[] = {
     {"views/snapshots.js", (const char *)(const unsigned char[]){
 #embed "console/views/snapshots.js" suffix(, 0)
     }},
+    {"views/task-files.js", (const char *)(const unsigned char[]){
+#embed "console/views/task-files.js" suffix(, 0)
+    }},
     {"views/task.js", (const char *)(const unsigned char[]){
 #embed "console/views/task.js" suffix(, 0)
     }},
@@ -126,6 +156,12 @@ static const covey_text_file files[] = {
     }},
     {"views/vm-create.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-create.js" suffix(, 0)
+    }},
+    {"views/vm-edit.js", (const char *)(const unsigned char[]){
+#embed "console/views/vm-edit.js" suffix(, 0)
+    }},
+    {"views/vm-files.js", (const char *)(const unsigned char[]){
+#embed "console/views/vm-files.js" suffix(, 0)
     }},
     {"views/vm-state.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-state.js" suffix(, 0)

@@ -6,12 +6,15 @@ import subprocess
 import time
 import unittest
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import urljoin
 
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
 # In milliseconds. Guests are emulated, and other tests run at the same time.
 TIMEOUT = 120_000
+
+MARKUP = "\"'><img src=x onerror=alert(1) class=injected><b class=injected>"
 
 # Chromium does not log every kind of violation by itself.
 REPORT_VIOLATIONS = """
@@ -112,6 +115,23 @@ class Console:
         """Chooses an action from a resource's menu."""
         self.press(f"Actions for {name}")
         self.page.get_by_role("menuitem", name=action, exact=True).click()
+
+    def follow(self, text: str) -> None:
+        self.main.get_by_role("link", name=text, exact=True).click()
+
+    def select(self, *names: str) -> None:
+        for name in names:
+            self.main.get_by_label(f"Select {name}", exact=True).check()
+
+    def download(self, start: Callable[[], None]) -> tuple[str, bytes]:
+        """The name and the content of the file that an action saves."""
+        with self.page.expect_download() as saved:
+            start()
+        return saved.value.suggested_filename, Path(saved.value.path()).read_bytes()
+
+    def dismiss(self) -> None:
+        self.page.keyboard.press("Escape")
+        expect(self.dialog).to_have_count(0)
 
     def fill(self, values: dict[str, str | bool]) -> None:
         expect(self.dialog).to_be_visible()

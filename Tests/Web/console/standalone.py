@@ -9,11 +9,12 @@ import shlex
 import unittest
 from pathlib import Path
 
-from browser import BrowserTest, Console, covey, covey_json, eventually, login_url
+import file_steps
+import vm_steps
+from browser import MARKUP, BrowserTest, Console, covey, covey_json, eventually, login_url
 from playwright.sync_api import expect
 from slow_registry import SlowRegistry
 
-MARKUP = "\"'><img src=x onerror=alert(1) class=injected><b class=injected>"
 WORKLOAD_VIEWS = ["Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Events", "Quotas"]
 
 
@@ -96,13 +97,22 @@ class Standalone(BrowserTest):
         expect(page.get_by_role("log")).to_contain_text(re.compile(r"sum 42 on xterm-256color, \d\d \d\d\d"))
         self.expect_text_only(console, page.get_by_role("log"))
         eventually("leaving the tab has ended the shell", lambda: "/bin/sh" not in covey("exec", "ls", "web"))
+        vm_steps.search_log(self, console)
+        vm_steps.show_log_times(console)
         console.tab("Ports")
         expect(console.card("Published")).to_contain_text("127.0.0.1:8080")
         expect(console.card("Listening in the VM")).to_contain_text("80")
         console.tab("JSON")
         self.expect_text_only(console, count=4)
+        console.tab("Events")
+        node = covey_json("node", "ls")["items"][0]["metadata"]["name"]
+        expect(console.main).to_contain_text(f"scheduled on node {node}")
+        file_steps.manage_vm_files(self, console, "web")
+        vm_steps.edit(self, console)
+        vm_steps.revert(self, console)
 
         console.go("VMs")
+        expect(console.row("web")).to_contain_text("8081:80")
         self.expect_text_only(console)
         console.choose("web", "Fork")
         console.submit()
@@ -130,13 +140,15 @@ class Standalone(BrowserTest):
         self.expect_views(console, WORKLOAD_VIEWS)
         console.go("VMs")
         expect(console.row("seen")).to_contain_text("stopped")
-        expect(console.main.locator(".page-header button, button.more")).to_have_count(0)
+        expect(console.main.locator(".page-header button, button.more, [type=checkbox]")).to_have_count(0)
         console.row("seen").get_by_role("link").click()
         expect(console.main).to_contain_text("it has not been started yet")
         expect(console.main.get_by_role("button")).to_have_count(0)
-        expect(console.main.locator(".tabs a")).to_have_text(["Summary", "Ports", "Events", "JSON"])
+        expect(console.main.locator(".tabs a")).to_have_text(["Summary", "Ports", "Snapshots", "Events", "JSON"])
         console.load("/vms/seen/terminal")
         expect(console.main).to_contain_text("This tab is not available")
+        console.load("/?tenant=*")
+        expect(console.main).to_contain_text("1 in this tenant")
         console.load("/audit")
         expect(console.main).to_contain_text("Your role does not allow this")
 
@@ -144,17 +156,64 @@ class Standalone(BrowserTest):
         console = self.logged_in()
         console.go("Tasks")
         console.press("Submit task")
-        command = shlex.join(["sh", "-c", 'echo "$0" >&2; exit 7', MARKUP])
-        console.submit({"Name": "job", "Image": "busybox", "Command": command, "Labels": f"note={MARKUP}"})
+        command = shlex.join(["sh", "-c", f'{file_steps.WRITE_RESULTS}; echo "$0" >&2; exit 7', MARKUP])
+        console.submit(
+            {"Name": "job", "Image": "busybox", "Command": command, "Labels": f"note={MARKUP}", "Collect": "/out"}
+        )
         expect(console.state).to_have_text("failed")
         expect(console.row("1").get_by_role("cell").nth(2)).to_have_text("7")
         self.expect_text_only(console, console.card("Details"), count=2)
         self.expect_text_only(console, console.page.get_by_role("log"))
+        file_steps.browse_results(self, console)
+        console.go("Overview")
+        expect(console.card("Problems").get_by_role("link", name="job")).to_be_visible()
+        covey("task", "run", "-d", "--name", "yearly", "--cron", "@yearly", "busybox", "true")
         console.go("Tasks")
         self.expect_text_only(console)
-        console.choose("job", "Delete")
+        expect(console.row("yearly").locator("time").first).to_contain_text(re.compile(r"^in \d"))
+        console.select("this page")
+        console.press("Delete 2")
         console.submit()
         expect(console.main).to_contain_text("No tasks yet")
+
+    def test_an_administrator_acts_on_the_vms_of_all_tenants(self) -> None:
+        covey("kernel", "share")
+        covey("tenant", "create", "team")
+        covey("vm", "create", "--tenant", "team", "--name", "db", "--no-start", "busybox")
+        self.addCleanup(covey, "rm", "--tenant", "team", "--force", "db", check=False)
+        self.create_stopped_vm("db")
+        self.create_stopped_vm("hidden")
+        console = self.logged_in()
+        expect(console.main).to_contain_text("2 in this tenant")
+        console.main.get_by_role("link", name="All tenants 3 VMs").click()
+        expect(console.main).to_contain_text("3 in all tenants")
+        expect(console.card("Recent events")).to_contain_text("team")
+        self.expect_views(console, [*WORKLOAD_VIEWS, "Nodes", "Tokens", "Audit log"])
+
+        console.go("VMs")
+        console.row("db").filter(has_text="team").get_by_role("link").click()
+        expect(console.page).to_have_url(re.compile(r"/vms/db\?tenant=team$"))
+        console.page.locator(".tenant select").select_option(label="All tenants")
+        console.row("db").filter(has_text="team").get_by_role("button").click()
+        console.page.get_by_role("menuitem", name="Edit").click()
+        console.fill({"Memory": "128M", "Protect it from deletion": True})
+        console.dialog.get_by_role("button", name="Review").click()
+        expect(console.row("memory")).to_contain_text("→ 128M")
+        console.submit()
+
+        # A selected row that the filter hides is left alone.
+        console.select("this page")
+        console.main.get_by_label("Filter").fill("/db")
+        console.press("Delete 2")
+        console.allow_errors("status of 409")
+        console.submit()
+        expect(console.main.locator("td:nth-child(2)")).to_have_text(["team"])
+        expect(console.row("db").locator(".cell-error")).to_contain_text("protected")
+        covey("vm", "protect", "--off", "--tenant", "team", "db")
+        console.press("Delete 1")
+        console.submit()
+        console.main.get_by_label("Filter").fill("")
+        expect(console.main.locator("td:first-child")).to_have_text(["hidden"])
 
     def test_a_pull_shows_its_progress(self) -> None:
         registry = SlowRegistry()

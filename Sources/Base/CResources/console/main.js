@@ -3,7 +3,9 @@
 import { apiEvents, get } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { queryParameter, resolve, startRouter } from "./lib/router.js";
-import { can, onSessionChange, session, sessionKey, setSessionKey } from "./lib/session.js";
+import {
+  can, mayShowAllTenants, onSessionChange, session, sessionKey, setSessionKey, showsAllTenants,
+} from "./lib/session.js";
 import { watchVMs } from "./lib/stores.js";
 import { pageHeader } from "./ui/page.js";
 import { createShell } from "./ui/shell.js";
@@ -34,6 +36,7 @@ function renderView(signal) {
     [pageHeader(title), h("div.card", empty(heading, text, link("/", "Go to the overview")))];
   document.title = [parameters?.name, view?.title ?? "Not found", "Covey"].filter(Boolean).join(" · ");
   if (!view) return refusal("Not found", "There is no such page", "Check the address.");
+  if (view.needsTenant && showsAllTenants()) return refusal(view.title, "Choose a tenant", "Names are per tenant.");
   if (can(...view.needs)) return view.render(signal, parameters);
   return refusal(view.title, "Your role does not allow this", `This page needs ${view.needs.join(" and ")}.`);
 }
@@ -42,9 +45,12 @@ async function showConsole() {
   const signal = restart();
   try {
     session.identity = await get("auth/whoami");
-    session.tenant = queryParameter("tenant") || session.identity.tenant;
+    session.scope = queryParameter("tenant") || session.identity.tenant;
+    session.tenant = showsAllTenants() ? session.identity.tenant : session.scope;
     const { items = [], cluster = [] } = await get("auth/permissions");
-    session.permissions = new Set([...items, ...cluster.map((permission) => `cluster:${permission}`)]);
+    session.permissions = new Set(cluster.map((permission) => `cluster:${permission}`));
+    if (!mayShowAllTenants()) session.scope = session.tenant;
+    for (const permission of showsAllTenants() ? cluster : items) session.permissions.add(permission);
   } catch (error) {
     if (signal.aborted) return;
     app.replaceChildren(startupFailure(error));

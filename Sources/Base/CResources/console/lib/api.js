@@ -1,6 +1,6 @@
 // The client of the daemon's HTTP API.
 
-import { session, sessionKey } from "./session.js";
+import { session, sessionKey, showsAllTenants } from "./session.js";
 
 /** The most items that `list` reads. */
 export const LIST_LIMIT = 5000;
@@ -9,7 +9,7 @@ export const LIST_LIMIT = 5000;
 const WITHOUT_TENANT = /^(session|version|cluster|nodes|tenants|auth\/whoami|audit\/verify)(\/|$)/;
 
 /** Routes on which a repeat with the same `Idempotency-Key` has no second effect. */
-const REPEATABLE = /^(vms|tasks|pools|images|kernels|volumes|networks|snapshots|operations)(\/|$)/;
+const REPEATABLE = /^(?!vms\/[^/]+\/files)(vms|tasks|pools|images|kernels|volumes|networks|snapshots|operations)(\/|$)/;
 
 /** The pauses before each repeat, in milliseconds. */
 const REPEAT_DELAYS = [300, 1000, 3000];
@@ -52,14 +52,15 @@ function url(route, query = {}) {
   return result;
 }
 
-async function send(method, route, { query, body, signal, key, accept = "application/json" }) {
+async function send(method, route, { query, body, file, signal, key, accept = "application/json" }) {
   const headers = { Accept: accept };
   if (sessionKey()) headers["Covey-Session-Key"] = sessionKey();
   if (body) headers["Content-Type"] = "application/json";
+  if (file) headers["Content-Type"] = "application/octet-stream";
   if (key) headers["Idempotency-Key"] = key;
   let response;
   try {
-    const options = { method, headers, body: JSON.stringify(body), signal, cache: "no-store" };
+    const options = { method, headers, body: file ?? JSON.stringify(body), signal, cache: "no-store" };
     response = await fetch(url(route, query), options);
   } catch (error) {
     throw signal?.aborted ? error : unreachable();
@@ -83,7 +84,7 @@ async function exchange(method, route, options) {
  * interface of its host changes, as when a VM starts.
  * @param {string} method
  * @param {string} route Relative to `/v1/`.
- * @param {{query?: object, body?: object, signal?: AbortSignal}} [options]
+ * @param {{query?: object, body?: object, file?: Blob, signal?: AbortSignal}} [options]
  * @returns {Promise<any>} The response's JSON.
  */
 export async function request(method, route, options = {}) {
@@ -109,11 +110,20 @@ export const get = (route, query, signal) => request("GET", route, { query, sign
 /** @type {(route: string, body?: object, query?: object) => Promise<any>} */
 export const post = (route, body = {}, query = {}) => request("POST", route, { body, query });
 
-/** @type {(route: string, body: object) => Promise<any>} */
-export const change = (route, body) => request("PATCH", route, { body });
+/** @type {(route: string, body: object, query?: object) => Promise<any>} */
+export const change = (route, body, query) => request("PATCH", route, { body, query });
 
 /** @type {(route: string, query?: object) => Promise<any>} */
 export const remove = (route, query) => request("DELETE", route, { query });
+
+/** @type {(route: string, file: Blob, query: object) => Promise<any>} */
+export const upload = (route, file, query) => request("PUT", route, { file, query });
+
+/** @type {(route: string, query?: object, signal?: AbortSignal) => Promise<Response>} Begins a download. */
+export const openBytes = (route, query, signal) => send("GET", route, { query, signal, accept: "*/*" });
+
+/** @type {(metadata: {tenant: string}, query?: object) => object} The query of a call about a listed resource. */
+export const tenantOf = ({ tenant }, query) => (showsAllTenants() ? { ...query, tenant } : { ...query });
 
 /** The query that makes a call wait for its operation. */
 export const WAIT = { wait: true };

@@ -64,6 +64,8 @@ function update(node, fresh) {
     else node.setAttribute(name, value);
   }
   for (const name of HANDLERS) node[name] = fresh[name];
+  // After a click, the attribute no longer sets the state.
+  if (node.type === "checkbox") node.checked = fresh.checked;
   patch(node, [...fresh.childNodes]);
 }
 

@@ -48,6 +48,16 @@ export function capitalize(text) {
   return text.replace(/^(vm\b|.)/, (start) => start.toUpperCase());
 }
 
+/** @type {(path: string) => string} The last part of a path. */
+export function baseName(path) {
+  return path.split("/").findLast(Boolean) ?? "";
+}
+
+/** @type {(name: string) => string} Spells out the control characters with which one name could pass for another. */
+export function printable(name) {
+  return name.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (found) => `\\u{${found.codePointAt(0).toString(16)}}`);
+}
+
 /** @type {(map?: Record<string, string>) => string[]} Each entry as `KEY=VALUE`, sorted. */
 export function pairs(map = {}) {
   return Object.entries(map).map(([key, value]) => `${key}=${value}`).sort();

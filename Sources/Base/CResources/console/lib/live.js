@@ -120,6 +120,24 @@ export function poll(signal, load, interval = () => POLL_INTERVAL) {
   return source;
 }
 
+/** @type {(load: () => Promise<any>) => Source & {reload: () => Promise<void>}} Loads a value now, and on request. */
+export function loadOnce(load) {
+  const source = new Source();
+  let newest;
+  async function reload() {
+    const call = (newest = load());
+    try {
+      const value = await call;
+      if (call === newest) source.set(value);
+    } catch ({ message, remedy, causes }) {
+      // Without its status, so that a lost connection is shown too: nothing will try again.
+      if (call === newest) source.fail({ message, remedy, causes });
+    }
+  }
+  reload();
+  return Object.assign(source, { reload });
+}
+
 /**
  * Reads an event stream, and reopens it after a failure. It is closed while the tab is hidden, because a browser
  * allows only six connections to an origin across all tabs.

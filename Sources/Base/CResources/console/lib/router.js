@@ -7,6 +7,7 @@ import { session } from "./session.js";
  * @property {string} path Such as `/vms/:name/:tab?`.
  * @property {string} title
  * @property {string[]} needs The permissions that it requires.
+ * @property {boolean} [needsTenant] Its path has a name that is unique only within a tenant.
  * @property {(signal: AbortSignal, parameters: Record<string, string>) => import("./dom.js").Content} render
  */
 
@@ -15,7 +16,7 @@ let onNavigate = () => {};
 /** @type {(path: string, query?: Record<string, string>) => string} A URL of the console in the current tenant. */
 export function href(path, query = {}) {
   const search = new URLSearchParams(query);
-  if (!search.has("tenant") && session.tenant !== session.identity.tenant) search.set("tenant", session.tenant);
+  if (!search.has("tenant") && session.scope !== session.identity.tenant) search.set("tenant", session.scope);
   return search.size > 0 ? `${path}?${search}` : path;
 }
 
@@ -68,7 +69,7 @@ export function startRouter(signal, listener) {
     const isPlainClick = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey || event.defaultPrevented);
     if (!link || !isPlainClick || link.target || link.origin !== location.origin) return;
     // Another tenant has other permissions and streams, so it gets a page load.
-    if ((new URL(link.href).searchParams.get("tenant") ?? session.identity.tenant) !== session.tenant) return;
+    if ((new URL(link.href).searchParams.get("tenant") ?? session.identity.tenant) !== session.scope) return;
     event.preventDefault();
     if (link.href !== location.href) history.pushState(null, "", link.href);
     listener();

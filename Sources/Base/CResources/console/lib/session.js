@@ -2,11 +2,15 @@
 
 const KEY = "covey.sessionKey";
 
+export const ALL_TENANTS = "*";
+
 export const session = {
   /** @type {{subject: string, tenant: string, grants: {role: string, tenant?: string}[]} | undefined} */
   identity: undefined,
   /** The tenant that requests go to. */
   tenant: "",
+  /** The URL's `tenant`: that tenant, or `ALL_TENANTS`. */
+  scope: "",
   /** @type {Set<string>} As `vm:read` in this tenant, and as `cluster:vm:read` in all tenants. */
   permissions: new Set(),
 };
@@ -14,6 +18,16 @@ export const session = {
 /** @type {(...needs: string[]) => boolean} Whether the user has all of these permissions. */
 export function can(...needs) {
   return needs.every((need) => session.permissions.has(need));
+}
+
+/** @type {() => boolean} */
+export function mayShowAllTenants() {
+  return can("cluster:tenant:read", "cluster:vm:read");
+}
+
+/** @type {() => boolean} Whether lists have the resources of all tenants. */
+export function showsAllTenants() {
+  return session.scope === ALL_TENANTS;
 }
 
 /**

@@ -2,22 +2,36 @@
 
 import { get, list, path } from "./api.js";
 import { Source, follow, poll, refresh } from "./live.js";
-import { can } from "./session.js";
+import { can, showsAllTenants } from "./session.js";
+import { byID, listShown, perTenant } from "./tenants.js";
 
 /** The most events that a view retains. */
 export const EVENT_LIMIT = 1000;
 
+/** An event may be stored after a newer one, so a poll reads this many milliseconds again. */
+const EVENT_OVERLAP = 5000;
+
 /** Each watch takes one of the browser's six connections. */
 const MOST_OPERATION_WATCHES = 2;
 
-/** The tenant's VMs, as a map by ID. `isComplete` is false while it has only the first page. */
+/** The VMs of the tenants shown, as a map by ID. `isComplete` is false while it has only the first page. */
 export const vms = Object.assign(new Source(), { isComplete: false });
+
+function pollVMs(signal) {
+  const polled = poll(signal, () => listShown("vms", {}, signal));
+  polled.addEventListener("change", () => {
+    if (polled.error) return vms.fail(polled.error);
+    vms.isComplete = true;
+    vms.set(byID(polled.value));
+  }, { signal });
+}
 
 /** @type {(signal: AbortSignal) => void} Keeps `vms` current. One watch serves all views. */
 export function watchVMs(signal) {
+  if (showsAllTenants()) return pollVMs(signal);
   // The watch begins with every VM, which takes a while for thousands.
   get("vms", { pageSize: 50 }, signal).then(
-    ({ items = [] }) => vms.isComplete || vms.set(new Map(items.map((vm) => [vm.metadata.id, vm]))),
+    ({ items = [] }) => vms.isComplete || vms.set(byID(items)),
     () => {}, // The watch reports the same failure.
   );
   let received;
@@ -48,8 +62,25 @@ export function nodeName(nodes, id) {
   return nodes.value?.find((node) => node.metadata.id === id)?.metadata.name;
 }
 
+function pollEvents(signal, query) {
+  const seenAt = (event) => Date.parse(event.lastSeen);
+  const cursors = new Map();
+  let events = new Map();
+  return poll(signal, async () => {
+    await perTenant(signal, async (tenant) => {
+      const added = await list("events", { ...query, ...cursors.get(tenant), tenant }, signal);
+      if (added.length === 0) return;
+      cursors.set(tenant, { "filter.since": new Date(seenAt(added.at(-1)) - EVENT_OVERLAP).toISOString() });
+      const merged = [...byID([...events.values(), ...added]).values()];
+      events = byID(merged.sort((a, b) => seenAt(a) - seenAt(b)).slice(-EVENT_LIMIT));
+    });
+    return events;
+  });
+}
+
 /** @type {(signal: AbortSignal, query?: object) => Source} The events that match a filter, as a map by ID. */
 export function watchEvents(signal, query) {
+  if (showsAllTenants()) return pollEvents(signal, query);
   const source = new Source();
   const events = new Map();
   follow(signal, "watch/events", {
@@ -90,7 +121,7 @@ export function watchOperations(signal) {
 
   async function track(targetIDs) {
     const added = targetIDs.filter((id) => !tracked.has(id)).slice(0, MOST_OPERATION_WATCHES - watches);
-    if (added.length === 0 || !can("operation:read")) return;
+    if (added.length === 0 || !can("operation:read") || showsAllTenants()) return;
     const operations = await list("operations", {}, signal);
     for (const id of added) {
       tracked.add(id);

@@ -14,6 +14,8 @@ import { icon } from "./widgets.js";
  * @property {(item: any) => unknown} [when] Whether it applies to a resource in its present state.
  * @property {"primary" | "danger"} [style]
  * @property {boolean} [isRare] Keeps it in the menu on a resource's page.
+ * @property {{run: (item: any) => Promise<any>, warning?: string, done?: () => void}} [bulk] Offers it for several
+ *   rows. `run` asks nothing; a warning is confirmed once for all rows.
  */
 
 const DOTS = "M5 11.5v1M12 11.5v1M19 11.5v1";

@@ -1,6 +1,6 @@
 // Modal dialogs: forms, confirmations and messages.
 
-import { remove } from "../lib/api.js";
+import { path, remove, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { toast } from "./toast.js";
 import { problem } from "./widgets.js";
@@ -9,7 +9,7 @@ import { problem } from "./widgets.js";
  * @typedef {object} Field
  * @property {string} name The key of its value. An empty field has the value undefined.
  * @property {string} label
- * @property {"text" | "password" | "number" | "checkbox" | "lines"} [type]
+ * @property {"text" | "password" | "number" | "checkbox" | "lines" | "file"} [type]
  * @property {(string | [string, string])[]} [options] Makes it a selection of values, or of values with labels.
  * @property {Promise<string[]>} [suggestions]
  * @property {string | number | boolean} [value]
@@ -32,6 +32,7 @@ function control(field, attributes) {
     }));
   }
   if (field.type === "checkbox") return h("input", { ...attributes, type: "checkbox", checked: field.value });
+  if (field.type === "file") return h("input", { ...attributes, type: "file", multiple: true });
   const typed = { ...attributes, placeholder: field.placeholder, spellcheck: "false", autocapitalize: "off" };
   if (field.type === "lines") return h("textarea", { ...typed, rows: 2 }, field.value);
   return h("input", { ...typed, type: field.type ?? "text", value: field.value, min: field.min, autocomplete: "off" });
@@ -61,7 +62,9 @@ function fieldRow(field) {
 
 function fieldValue(field, input) {
   if (field.type === "checkbox") return input.checked;
+  if (field.type === "file") return [...input.files];
   const text = field.type === "password" ? input.value : input.value.trim();
+  if (text === "" && field.required) input.setCustomValidity("Fill in this field.");
   if (text === "") return undefined;
   if (field.type === "number") return Number(text);
   try {
@@ -91,10 +94,12 @@ function open(title, content) {
  * @param {string} options.submit The label of the button.
  * @param {boolean} [options.isDestructive]
  * @param {string} [options.busyText] Explains a long wait.
+ * @param {boolean} [options.omitsUnchanged] Passes only the values of the fields that the user has changed.
+ * @param {(values: Record<string, any>) => Promise<Node>} [options.review] Shows what `run` would do, as a first step.
  * @param {(values: Record<string, any>) => unknown} options.run
  * @returns {Promise<void>} Resolves when the dialog has closed and `run` has finished; rejects if it failed by then.
  */
-export function ask({ title, text, fields = [], submit, isDestructive, busyText, run }) {
+export function ask({ title, text, fields = [], submit, isDestructive, busyText, omitsUnchanged, review, run }) {
   const shown = fields.filter(Boolean);
   const advanced = shown.filter((field) => field.isAdvanced);
   const outcome = h("div", { role: "alert" });
@@ -109,23 +114,49 @@ export function ask({ title, text, fields = [], submit, isDestructive, busyText,
     h("div.buttons", cancel, confirm));
   const dialog = open(title, form);
 
+  const entered = ({ name, type }) => form.elements[name][type === "checkbox" ? "checked" : "value"];
+  const initial = shown.map(entered);
+  const formState = () => JSON.stringify(shown.map(entered));
+  let reviewed;
+  const needsReview = () => review && reviewed !== formState();
+  const showStep = () => (confirm.textContent = needsReview() ? "Review" : submit);
+  showStep();
+  if (review) {
+    form.oninput = () => {
+      reviewed = undefined;
+      outcome.replaceChildren();
+      showStep();
+    };
+  }
+
+  async function proceed(values) {
+    if (!needsReview()) {
+      await run(values);
+      return dialog.close();
+    }
+    const state = formState();
+    outcome.replaceChildren(await review(values));
+    reviewed = state;
+  }
+
   let running;
   form.onsubmit = async (event) => {
     event.preventDefault();
-    const values = Object.fromEntries(shown.map((field) => [field.name, fieldValue(field, form.elements[field.name])]));
+    const used = shown.filter((field, index) => !omitsUnchanged || entered(field) !== initial[index]);
+    const values = Object.fromEntries(used.map((field) => [field.name, fieldValue(field, form.elements[field.name])]));
     if (running || !form.reportValidity()) return;
     confirm.setAttribute("aria-busy", "true");
     // Closing the dialog does not take the request back.
     cancel.textContent = "Close";
     outcome.replaceChildren(...(busyText ? [h("p.muted", busyText)] : []));
     try {
-      running = Promise.resolve(values).then(run);
+      running = proceed(values);
       await running;
-      dialog.close();
     } catch (error) {
       outcome.replaceChildren(problem(error));
-      outcome.scrollIntoView({ block: "nearest" });
     }
+    outcome.scrollIntoView({ block: "nearest" });
+    showStep();
     running = undefined;
     confirm.removeAttribute("aria-busy");
     cancel.textContent = "Cancel";
@@ -148,18 +179,20 @@ export function tell(title, ...content) {
  * @returns {import("./actions.js").Action}
  */
 export function deleteAction(kind, consequence, { noun = kind, query, done } = {}) {
+  // By ID, so that a resource that has taken the name meanwhile is safe.
+  const removeItem = ({ metadata }) => remove(path`${kind}s/${metadata.id}`, tenantOf(metadata, query));
   return {
     label: "Delete",
     style: "danger",
     needs: [`${kind}:delete`],
+    bulk: { run: removeItem, warning: `For each one: ${consequence}` },
     run: (item) => ask({
       title: `Delete ${noun} ${item.metadata.name}?`,
       text: consequence,
       submit: "Delete",
       isDestructive: true,
       async run() {
-        // By ID, so that a resource that has taken the name meanwhile is safe.
-        await remove(`${kind}s/${encodeURIComponent(item.metadata.id)}`, query);
+        await removeItem(item);
         toast(`Deleted ${noun} ${item.metadata.name}`);
         done?.(item);
       },

@@ -1,11 +1,14 @@
 // A pane that follows the output of a VM or a task.
 
+import { openBytes } from "../lib/api.js";
 import { h } from "../lib/dom.js";
+import { plural } from "../lib/format.js";
 import { follow } from "../lib/live.js";
+import { queryParameter, setQueryParameter } from "../lib/router.js";
+import { actionButtons } from "./actions.js";
+import { download } from "./download.js";
+import { LogLines } from "./log-lines.js";
 import { problem } from "./widgets.js";
-
-/** The most characters that the pane retains. */
-const LIMIT = 400_000;
 
 /** Terminal escape sequences, and control characters other than tab and newline. */
 const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x1b[ -/]*[0-~]|[\x00-\x08\x0b-\x1f]/g;
@@ -14,49 +17,42 @@ const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|\x
  * @param {AbortSignal} signal
  * @param {string} route
  * @param {object} query
+ * @param {string} name Of the downloaded file, without its extension.
  * @returns {HTMLElement}
  */
-export function logPane(signal, route, query) {
-  const output = h("pre.log", { tabindex: 0, role: "log", "aria-label": "Output", "aria-live": "off" });
+export function logPane(signal, route, query, name) {
   const status = h("div.muted", "Connecting…");
-  let queue = [];
-  let queued = 0;
-  let shown = 0;
-  let isScheduled = false;
+  const matches = h("span.muted", { role: "status" });
+  const search = h("input.filter",
+    { type: "search", placeholder: "Search", "aria-label": "Search", value: queryParameter("q"), oninput: show });
+  const times = h("input", { type: "checkbox", checked: Boolean(queryParameter("times")), onchange: show });
+  // Hidden until a line has a time. Those of the serial console have none.
+  const timesLabel = h("label.field.check", { hidden: true }, times, "Timestamps");
+  const lines = new LogLines((shown, retained) => {
+    matches.textContent = search.value && `${shown.toLocaleString("en")} of ${plural(retained, "line")}`;
+  });
+  const save = () => download(`${name}.log`, openBytes(route, { ...query, tail: undefined }));
 
-  // Once per frame, because a guest can write faster than the browser can lay text out.
-  function flush() {
-    const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
-    output.append(...queue.map(({ stream, text }) => h("span", { class: stream === "stderr" && "stderr" }, text)));
-    shown += queued;
-    [queue, queued, isScheduled] = [[], 0, false];
-    while (shown > LIMIT && output.childElementCount > 1) {
-      shown -= output.firstChild.textContent.length;
-      output.firstChild.remove();
-    }
-    if (isAtEnd) output.scrollTop = output.scrollHeight;
+  function show() {
+    setQueryParameter("q", search.value);
+    setQueryParameter("times", times.checked ? "1" : "");
+    lines.show(search.value, times.checked);
   }
 
+  show();
   follow(signal, route, {
     query: { ...query, follow: true },
     onOpen() {
-      [queue, queued, shown] = [[], 0, 0];
-      output.replaceChildren();
+      lines.clear();
       status.replaceChildren("Following new output.");
     },
-    onMessage({ stream, text = "" }) {
-      const plain = text.replace(CONTROLS, "");
-      if (!plain) return;
-      const last = queue.at(-1);
-      if (last?.stream === stream && last.text.length < LIMIT / 20) last.text += plain;
-      else queue.push({ stream, text: plain });
-      queued += plain.length;
-      while (queued > LIMIT && queue.length > 1) queued -= queue.shift().text.length;
-      if (!isScheduled) requestAnimationFrame(flush);
-      isScheduled = true;
+    onMessage({ stream, time, text = "" }) {
+      if (time) timesLabel.hidden = false;
+      lines.append({ stream, time, text: text.replace(CONTROLS, "") });
     },
     onError: (error) => status.replaceChildren(error.status === 0 ? "Reconnecting…" : problem(error)),
     onEnd: () => status.replaceChildren("End of output."),
   });
-  return h("div.stack", output, status);
+  const buttons = actionButtons([{ label: "Download", needs: [], run: save }]);
+  return h("div.stack", h("div.toolbar", search, buttons, timesLabel, matches), lines.element, status);
 }

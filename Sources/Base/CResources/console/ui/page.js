@@ -5,8 +5,10 @@ import { h } from "../lib/dom.js";
 import { pairs, plural } from "../lib/format.js";
 import { Source, poll, region } from "../lib/live.js";
 import { href, queryParameter, setQueryParameter } from "../lib/router.js";
-import { can } from "../lib/session.js";
-import { actionButtons } from "./actions.js";
+import { can, showsAllTenants } from "../lib/session.js";
+import { listShown } from "../lib/tenants.js";
+import { actionButtons, allowed } from "./actions.js";
+import { Selection } from "./selection.js";
 import { table } from "./table.js";
 import { badge, empty, link, loaded, time } from "./widgets.js";
 
@@ -31,6 +33,13 @@ export const columns = {
   },
 };
 
+const tenantName = (item) => item.metadata.tenant ?? "";
+
+/** @type {(shown: any[]) => any[]} Adds the tenant as the second column, if all tenants are shown. */
+export function withTenant(shown) {
+  return showsAllTenants() ? shown.toSpliced(1, 0, { title: "Tenant", cell: tenantName, sort: tenantName }) : shown;
+}
+
 /** @type {(title: Content, summary: Content, ...controls: Content[]) => HTMLElement} */
 export function pageHeader(title, summary, ...controls) {
   return h("header.page-header", h("div", h("h1", title), summary && h("p.muted", summary)), controls);
@@ -39,7 +48,8 @@ export function pageHeader(title, summary, ...controls) {
 /** @type {(signal: AbortSignal, route: string, query?: object) => Source} Polls a list, faster while it changes. */
 export function pollList(signal, route, query) {
   const isChanging = (item) => ["pending", "building", "deleting"].includes(item.status?.state);
-  return poll(signal, () => list(route, query, signal), (items) => (items.some(isChanging) ? 1000 : undefined));
+  const read = ["tenants", "tokens"].includes(route) ? list : listShown;
+  return poll(signal, () => read(route, query, signal), (items) => (items.some(isChanging) ? 1000 : undefined));
 }
 
 function compare(left, right) {
@@ -69,12 +79,17 @@ function pager(page, count, noun, turnTo) {
  * @param {(item: any) => (string | undefined)[]} [options.text] What the filter searches, beside name and labels.
  * @param {{name: string, all: string, options: string[], of: (item: any) => string}} [options.facet] A second filter.
  * @param {string} [options.order] The title of the column to sort by, after a `-` for descending order.
+ * @param {boolean} [options.isPerTenant] Its items belong to the tenants shown.
  * @param {() => Content} options.empty
  * @param {() => Content} [options.note] Shown below the table.
  * @returns {Content}
  */
 export function listing(signal, options) {
   const { sources, noun, facet, items = (value) => value, text = () => [] } = options;
+  const spansTenants = options.isPerTenant && showsAllTenants();
+  const nameOf = (item) => (spansTenants ? `${tenantName(item)}/${item.metadata.name}` : item.metadata?.name);
+  const bulkActions = allowed(options.actions ?? []).filter((action) => action.bulk);
+  const selection = bulkActions.length > 0 ? new Selection(bulkActions, noun, nameOf) : undefined;
   const state = new Source();
   let page = 0;
   const set = (name, value) => {
@@ -93,7 +108,7 @@ export function listing(signal, options) {
     return all.filter((item) => {
       if (chosen && facet.of(item) !== chosen) return false;
       if (terms.length === 0) return true;
-      const haystack = [item.metadata?.name, ...pairs(item.metadata?.labels), ...text(item)].join(" ").toLowerCase();
+      const haystack = [nameOf(item), ...pairs(item.metadata?.labels), ...text(item)].join(" ").toLowerCase();
       return terms.every((term) => haystack.includes(term));
     });
   }
@@ -104,7 +119,7 @@ export function listing(signal, options) {
     const found = matching(all);
     if (found.length === 0) return h("div.card", { key: "empty" }, empty("Nothing matches", "Change the filter."));
 
-    const shown = options.columns().filter(Boolean);
+    const shown = (spansTenants ? withTenant(options.columns()) : options.columns()).filter(Boolean);
     const sort = queryParameter("sort") || options.order || "Name";
     const order = { title: sort.replace(/^-/, ""), isDescending: sort.startsWith("-") };
     const sortKey = shown.find((column) => column.title === order.title)?.sort;
@@ -114,12 +129,16 @@ export function listing(signal, options) {
 
     page = Math.min(page, Math.ceil(found.length / PAGE_SIZE) - 1);
     const rows = found.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE);
-    const isCut = Array.isArray(value) && all.length >= LIST_LIMIT;
-    const note = isCut ? `Only the first ${plural(all.length, ...noun)} are loaded.` : options.note?.();
+    const lists = spansTenants ? [...Map.groupBy(all, tenantName).values()] : Array.isArray(value) ? [all] : [];
+    const cut = lists.find(({ length }) => length >= LIST_LIMIT);
+    const note = cut
+      ? `Only the first ${plural(cut.length, ...noun)}${spansTenants ? " of a tenant" : ""} are loaded.`
+      : options.note?.();
     return [
       h("div.card.flush", { key: "list" },
-        table({ columns: shown, items: rows, key: options.key, actions: options.actions, order, onSort }),
+        table({ columns: shown, items: rows, key: options.key, actions: options.actions, order, onSort, selection }),
         pager(page, found.length, noun, turnTo)),
+      selection?.bar(found),
       note && h("p.muted", note),
     ];
   }
@@ -137,7 +156,7 @@ export function listing(signal, options) {
     facet.options.map((value) => h("option", { selected: value === queryParameter(facet.name) }, value)));
   const toolbar = h("div.toolbar", search, select);
   sources[0].observe(signal, () => (toolbar.hidden = !sources[0].value || items(sources[0].value).length === 0));
-  return [toolbar, region(signal, [...sources, state], () => loaded(sources[0], render))];
+  return [toolbar, region(signal, [...sources, state, selection].filter(Boolean), () => loaded(sources[0], render))];
 }
 
 /**
@@ -154,7 +173,9 @@ export function listPage(signal, options) {
   const { title, summary, create = [], empty: [emptyTitle, explanation, command] } = options;
   const mayCreate = create.every((action) => can(...action.needs));
   const placeholder = () => empty(emptyTitle, explanation, mayCreate && command && h("code.command", command));
-  return [pageHeader(title, summary, actionButtons(create)), listing(signal, { ...options, empty: placeholder })];
+  // A new resource needs one tenant.
+  const buttons = !(options.isPerTenant && showsAllTenants()) && actionButtons(create);
+  return [pageHeader(title, summary, buttons), listing(signal, { ...options, empty: placeholder })];
 }
 
 /**

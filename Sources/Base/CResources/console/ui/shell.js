@@ -4,7 +4,7 @@ import { list, remove } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { connected, poll, region } from "../lib/live.js";
 import { href, navigate } from "../lib/router.js";
-import { can, session, setSessionKey } from "../lib/session.js";
+import { ALL_TENANTS, can, mayShowAllTenants, session, setSessionKey, showsAllTenants } from "../lib/session.js";
 import { tell } from "./dialog.js";
 import { toastError } from "./toast.js";
 import { facts, icon } from "./widgets.js";
@@ -36,9 +36,10 @@ function tenantSwitcher(signal) {
   return region(signal, [tenants], () => {
     const listed = (tenants.value ?? []).map((tenant) => tenant.metadata.name);
     const names = [...new Set([session.tenant, ...granted, ...listed])].sort();
-    if (names.length === 1) return h("div.tenant", h("span", "Tenant"), h("strong", session.tenant));
+    if (names.length === 1 && !showsAllTenants()) return h("div.tenant", h("span", "Tenant"), h("strong", names[0]));
+    const option = (value, label) => h("option", { key: value, value, selected: value === session.scope }, label);
     return h("label.tenant", h("span", "Tenant"), h("select", { onchange },
-      names.map((name) => h("option", { key: name, selected: name === session.tenant }, name))));
+      mayShowAllTenants() && option(ALL_TENANTS, "All tenants"), names.map((name) => option(name, name))));
   });
 }
 

@@ -11,10 +11,10 @@ import { actionMenu, allowed } from "./actions.js";
  * @property {string} [class] `wide` hides it on narrow screens; `text` lets it wrap and take the spare width.
  */
 
-function heading(column, order, onSort) {
+function heading(column, order, onSort, checkbox) {
   const direction = order?.title === column.title && (order.isDescending ? "descending" : "ascending");
   const isSortable = column.sort && onSort;
-  return h("th", { scope: "col", class: column.class, "aria-sort": direction },
+  return h("th", { scope: "col", class: column.class, "aria-sort": direction }, checkbox,
     isSortable ? h("button", { type: "button", onclick: () => onSort(column) }, column.title) : column.title);
 }
 
@@ -26,17 +26,20 @@ function heading(column, order, onSort) {
  * @param {import("./actions.js").Action[]} [options.actions] Offered in a menu on each row.
  * @param {{title: string, isDescending: boolean}} [options.order]
  * @param {(column: Column) => void} [options.onSort]
+ * @param {import("./selection.js").Selection} [options.selection]
  * @returns {HTMLElement}
  */
-export function table({ columns, items, key = defaultKey, actions = [], order, onSort }) {
+export function table({ columns, items, key = defaultKey, actions = [], order, onSort, selection }) {
   const shown = columns.filter(Boolean);
   const hasActions = allowed(actions).length > 0;
   const row = (item) => h("tr", { key: key(item) },
-    shown.map((column) => h("td", { class: column.class }, column.cell(item))),
+    shown.map((column, index) => h("td", { class: column.class },
+      index === 0 && selection?.checkbox([item]), column.cell(item), index === 0 && selection?.failure(item))),
     hasActions && h("td.row-actions", actionMenu(actions, item)));
   return h("div.table", { key: "table" }, h("table",
     h("thead", h("tr",
-      shown.map((column) => heading(column, order, onSort)),
+      shown.map((column, index) =>
+        heading(column, order, onSort, index === 0 && selection?.checkbox(items, "Select this page"))),
       hasActions && h("th", { scope: "col" }, h("span.hidden-label", "Actions")))),
     h("tbody", items.map(row))));
 }

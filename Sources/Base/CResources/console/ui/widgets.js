@@ -1,6 +1,6 @@
 // Small elements that all views use.
 
-import { path } from "../lib/api.js";
+import { path, tenantOf } from "../lib/api.js";
 import { h, svg } from "../lib/dom.js";
 import { bytes, capitalize, pairs, relativeTime, words } from "../lib/format.js";
 import { href } from "../lib/router.js";
@@ -32,12 +32,19 @@ export function link(target, text, query) {
   return h("a", { href: href(target, query) }, text);
 }
 
-/** @type {(kind: string, name?: string) => Content} A resource's name, linked to its view if the user may open it. */
-export function resourceLink(kind, name) {
+/**
+ * A resource's name, linked to its view if the user may open it.
+ * @param {string} kind
+ * @param {string} [name]
+ * @param {{metadata: {tenant: string}}} [row] In a list, what gives the resource's tenant.
+ * @returns {Content}
+ */
+export function resourceLink(kind, name, row) {
   if (!name || !can(kind === "node" ? "cluster:node:read" : `${kind}:read`)) return name;
-  if (["vm", "node", "task"].includes(kind)) return link(path`/${kind}s/${name}`, name);
+  const query = row && kind !== "node" ? tenantOf(row.metadata) : {};
+  if (["vm", "node", "task"].includes(kind)) return link(path`/${kind}s/${name}`, name, query);
   const hasList = ["image", "volume", "network", "snapshot", "pool"].includes(kind);
-  return hasList ? link(`/${kind}s`, name, { q: name }) : name;
+  return hasList ? link(`/${kind}s`, name, { ...query, q: name }) : name;
 }
 
 /** @type {(timestamp?: string) => Content} A relative time, with the exact time as its tooltip. */

@@ -4,6 +4,7 @@ import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { poll } from "../lib/live.js";
+import { pollNames } from "../lib/names.js";
 import { can } from "../lib/session.js";
 import { vms } from "../lib/stores.js";
 import { tell } from "../ui/dialog.js";
@@ -33,18 +34,13 @@ function subject(entry) {
   return entry.creator ? `${entry.subject} (${entry.creator})` : entry.subject;
 }
 
-/** Clients name VMs by ID, which tells a reader little. */
-function resource(entry) {
-  return vms.value?.get(entry.resource)?.metadata.name ?? entry.resource;
-}
-
 function note({ items, unreachable = {} }) {
   const missing = Object.entries(unreachable).map(([node, why]) => `The entries of ${node} are missing: ${why}.`);
   const cut = items.length >= LIMIT ? ["Only the newest entries are loaded. covey audit ls prints more."] : [];
   return [...missing, ...cut].join(" ");
 }
 
-const auditColumns = [
+const auditColumns = (resource) => [
   {
     title: "Time",
     cell: (entry) => h("time", { datetime: entry.time }, new Date(entry.time).toLocaleString([], {
@@ -71,14 +67,17 @@ export const auditView = {
   render(signal) {
     const query = can("cluster:audit:read") ? { limit: LIMIT, tenant: undefined } : { limit: LIMIT };
     const log = poll(signal, async () => ({ items: [], ...(await get("audit", query, signal)) }), () => 10_000);
+    // Clients name resources by ID, which tells a reader little.
+    const names = pollNames(signal, ["task", "pool", "image", "volume", "network", "snapshot"]);
+    const resource = (entry) => names.insert(entry.resource);
     return listPage(signal, {
       title: "Audit log",
       summary: "Changes, sessions and denied calls.",
       noun: ["entry", "entries"],
-      sources: [log],
+      sources: [log, names, vms],
       items: (value) => value.items,
       key: (entry) => `${entry.node}/${entry.sequence}`,
-      columns: () => auditColumns,
+      columns: () => auditColumns(resource),
       order: "-Time",
       text: (entry) => [subject(entry), entry.method, resource(entry), entry.tenant, entry.source, entry.result],
       facet: { name: "result", all: "All results", options: ["ok", "failed", "denied"], of: outcome },

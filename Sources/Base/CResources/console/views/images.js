@@ -1,10 +1,11 @@
 // The list of images, with the progress of pulls and builds.
 
-import { WAIT, list, post } from "../lib/api.js";
+import { WAIT, post } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes } from "../lib/format.js";
 import { poll } from "../lib/live.js";
 import { watchOperations } from "../lib/stores.js";
+import { listShown } from "../lib/tenants.js";
 import { ask, deleteAction } from "../ui/dialog.js";
 import { columns, listPage } from "../ui/page.js";
 import { toast } from "../ui/toast.js";
@@ -50,7 +51,7 @@ export const imagesView = {
   render(signal) {
     const operations = watchOperations(signal);
     const images = poll(signal, async () => {
-      const items = await list("images", {}, signal);
+      const items = await listShown("images", {}, signal);
       await operations.track(items.filter(isInProgress).map((image) => image.metadata.id));
       return items;
     }, (items) => (items.some(isInProgress) ? 1500 : undefined));
@@ -60,6 +61,7 @@ export const imagesView = {
       title: "Images",
       summary: "The root file systems that VMs boot from.",
       noun: ["image"],
+      isPerTenant: true,
       sources: [images, operations],
       columns: () => [
         { ...columns.name, class: "wrap" },

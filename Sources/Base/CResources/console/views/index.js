@@ -9,6 +9,7 @@ import { overviewView } from "./overview.js";
 import { poolsView } from "./pools.js";
 import { quotasView } from "./quotas.js";
 import { snapshotsView } from "./snapshots.js";
+import { taskFilesView } from "./task-files.js";
 import { taskView } from "./task.js";
 import { tasksView } from "./tasks.js";
 import { tokensView } from "./tokens.js";
@@ -60,5 +61,6 @@ export const views = [
   ...sections.flatMap((section) => section.entries.map((entry) => entry.view)),
   vmView,
   taskView,
+  taskFilesView,
   nodeView,
 ];

@@ -1,6 +1,6 @@
 // The list of networks.
 
-import { change, path, post } from "../lib/api.js";
+import { change, path, post, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { can } from "../lib/session.js";
 import { allVMs, vms } from "../lib/stores.js";
@@ -40,7 +40,7 @@ const actions = [
       title: `Change the egress policy of ${metadata.name}`,
       fields: [{ ...egress, value: spec.egress, required: true }],
       submit: "Save",
-      run: (values) => change(path`networks/${metadata.id}`, values),
+      run: (values) => change(path`networks/${metadata.id}`, values, tenantOf(metadata)),
     }),
   },
   deleteAction("network", "Its address block becomes free for other networks."),
@@ -64,6 +64,7 @@ export const networksView = {
     title: "Networks",
     summary: "VMs on the same network reach each other by name.",
     noun: ["network"],
+    isPerTenant: true,
     sources: [pollList(signal, "networks"), vms],
     columns: () => [
       { ...columns.name, cell: name },

@@ -4,7 +4,7 @@ import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, capitalize, plural } from "../lib/format.js";
 import { rebuilding, region } from "../lib/live.js";
-import { can, session } from "../lib/session.js";
+import { can, session, showsAllTenants } from "../lib/session.js";
 import { allVMs, pollNodes, vms } from "../lib/stores.js";
 import { actionButtons } from "../ui/actions.js";
 import { pollSamples, usageCharts } from "../ui/chart.js";
@@ -109,14 +109,15 @@ function usageCard(signal, node) {
 
 function vmList(signal, node) {
   return [
-    h("h2", `VMs of tenant ${session.tenant}`),
+    h("h2", showsAllTenants() ? "VMs of all tenants" : `VMs of tenant ${session.tenant}`),
     ...listing(signal, {
       noun: ["VM"],
+      isPerTenant: true,
       sources: [vms],
       items: () => allVMs().filter((vm) => vm.status.node === node.metadata.id),
       columns: () => vmColumns(),
       actions: vmActions,
-      empty: () => empty("No VMs", "This tenant has no VMs on this node."),
+      empty: () => empty("No VMs", !showsAllTenants() && "This tenant has no VMs on this node."),
     }),
   ];
 }

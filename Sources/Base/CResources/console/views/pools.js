@@ -1,6 +1,6 @@
 // The list of pools of pre-warmed VMs.
 
-import { path, post } from "../lib/api.js";
+import { path, post, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { names } from "../lib/stores.js";
 import { ask, deleteAction } from "../ui/dialog.js";
@@ -40,7 +40,9 @@ const actions = [
       title: `Take a VM from ${metadata.name}`,
       fields: [{ name: "newName", label: "Name of the VM", placeholder: "generated" }],
       submit: "Take",
-      run: async (values) => openNewVM((await post(path`pools/${metadata.id}/take`, values)).virtualMachine),
+      async run(values) {
+        openNewVM((await post(path`pools/${metadata.id}/take`, values, tenantOf(metadata))).virtualMachine);
+      },
     }),
   },
   {
@@ -50,7 +52,7 @@ const actions = [
       title: `Resize ${metadata.name}`,
       fields: [{ ...size, value: spec.size }],
       submit: "Resize",
-      run: (values) => post(path`pools/${metadata.id}/resize`, values),
+      run: (values) => post(path`pools/${metadata.id}/resize`, values, tenantOf(metadata)),
     }),
   },
   deleteAction("pool", "Its idle VMs are deleted. VMs that were taken from it keep running."),
@@ -72,11 +74,12 @@ export const poolsView = {
     title: "Pools",
     summary: "Pre-warmed VMs that are ready to be taken.",
     noun: ["pool"],
+    isPerTenant: true,
     sources: [pollList(signal, "pools")],
     columns: () => [
       columns.name,
       { title: "Ready", cell: readiness },
-      { title: "Snapshot", class: "wide", cell: (pool) => resourceLink("snapshot", pool.spec.snapshotName) },
+      { title: "Snapshot", class: "wide", cell: (pool) => resourceLink("snapshot", pool.spec.snapshotName, pool) },
       { title: "Taken at once", class: "wide", cell: (pool) => pool.status.hits },
       { title: "Taken after a wait", class: "wide", cell: (pool) => pool.status.waits },
       columns.created,

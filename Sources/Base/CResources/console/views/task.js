@@ -11,11 +11,12 @@ import { logPane } from "../ui/logs.js";
 import { detailHeader, listing, pollList } from "../ui/page.js";
 import { table } from "../ui/table.js";
 import { badge, card, chips, code, empty, facts, link, loaded, notice, resourceLink, time } from "../ui/widgets.js";
+import { collectedCard } from "./task-files.js";
 import { isFinished, runTime, taskActions, taskListing } from "./tasks.js";
 
 const hasChildren = ({ spec }) => Boolean(spec.options.count ?? spec.options.schedule);
 
-/** The attempt whose log is shown: the one in the URL, or else the newest that has started. */
+/** The attempt whose log and files are shown: the one in the URL, or else the newest that has started. */
 function shownAttempt(task) {
   const started = task.status.attempts.filter((attempt) => attempt.startedAt);
   return started.find((attempt) => String(attempt.number) === queryParameter("attempt")) ?? started.at(-1);
@@ -24,7 +25,6 @@ function shownAttempt(task) {
 function details({ metadata, spec, status }) {
   const { options, machine } = spec;
   const { children } = status;
-  const files = status.attempts.at(-1)?.result?.files;
   return card("Details", facts({
     Command: code(commandLine(spec.program)),
     Image: resourceLink("image", machine.image),
@@ -35,7 +35,6 @@ function details({ metadata, spec, status }) {
     Schedule: options.schedule && [code(options.schedule.cron), ` ${options.schedule.timeZone}`],
     "Next run": time(status.nextRun),
     Children: children && `${children.created} created, ${children.succeeded} succeeded, ${children.failed} failed`,
-    Collected: files?.map((file) => h("div", code(file.path), ` ${file.error ?? bytes(file.size)}`)),
     Labels: chips(metadata.labels),
     Created: time(metadata.createdAt),
     Ended: time(status.endedAt),
@@ -79,7 +78,8 @@ function output(signal, task) {
   }
   const attempt = shownAttempt(task)?.number;
   if (!attempt || !can("task:use")) return [];
-  return [h("h2", `Log of attempt ${attempt}`), logPane(signal, path`tasks/${task.metadata.id}/logs`, { attempt })];
+  const log = logPane(signal, path`tasks/${task.metadata.id}/logs`, { attempt }, `${task.metadata.name}-${attempt}`);
+  return [h("h2", `Log of attempt ${attempt}`), log];
 }
 
 /** @type {import("../lib/router.js").View} */
@@ -87,6 +87,7 @@ export const taskView = {
   path: "/tasks/:name",
   title: "Tasks",
   needs: ["task:read"],
+  needsTenant: true,
   render(signal, { name }) {
     const load = () => get(path`tasks/${name}`, {}, signal)
       .catch((error) => (error.status === 404 ? null : Promise.reject(error)));
@@ -105,6 +106,7 @@ export const taskView = {
         message && notice(phase === "failed" ? "bad" : "plain", capitalize(message)),
         details(task),
         !hasChildren(task) && attempts(task, choose),
+        collectedCard(task, shownAttempt(task)),
       ];
     };
     const outputKey = () => source.value && `${source.value.metadata.id} ${shownAttempt(source.value)?.number}`;

@@ -1,23 +1,24 @@
 // What can be done to a VM.
 
-import { WAIT, path, post } from "../lib/api.js";
+import { WAIT, path, post, tenantOf } from "../lib/api.js";
 import { plural } from "../lib/format.js";
 import { navigate } from "../lib/router.js";
 import { names } from "../lib/stores.js";
 import { ask, deleteAction } from "../ui/dialog.js";
 import { toast, whileShowing } from "../ui/toast.js";
+import { editVM } from "./vm-edit.js";
 import { inPhase } from "./vm-state.js";
 
 const isRunning = inPhase("running");
 
-function call(vm, verb, body) {
-  return post(path`vms/${vm.metadata.id}/${verb}`, body, WAIT);
+function call(vm, verb, body, query) {
+  return post(path`vms/${vm.metadata.id}/${verb}`, body, tenantOf(vm.metadata, query));
 }
 
 /** An action that needs no input. The VM's state shows its progress, and its failure. */
 function simple(label, when, isRare) {
-  const run = (vm) => post(path`vms/${vm.metadata.id}/${label.toLowerCase()}`);
-  return { label, needs: ["vm:change"], when, isRare, run };
+  const run = (vm) => call(vm, label.toLowerCase());
+  return { label, needs: ["vm:change"], when, isRare, run, bulk: { run } };
 }
 
 const stop = {
@@ -31,8 +32,9 @@ const stop = {
     fields: [{ name: "force", label: "Skip the graceful shutdown", type: "checkbox" }],
     submit: "Stop",
     isDestructive: true,
-    run: (values) => post(path`vms/${vm.metadata.id}/stop`, values),
+    run: (values) => call(vm, "stop", values),
   }),
+  bulk: { run: (vm) => call(vm, "stop"), warning: "Their processes exit. A VM that was created with --rm is deleted." },
 };
 
 const restart = {
@@ -45,8 +47,9 @@ const restart = {
     text: "Its processes exit, and it boots again from its disk.",
     submit: "Restart",
     isDestructive: true,
-    run: () => post(path`vms/${vm.metadata.id}/restart`),
+    run: () => call(vm, "restart"),
   }),
+  bulk: { run: (vm) => call(vm, "restart"), warning: "Their processes exit, and they boot again from their disks." },
 };
 
 const fork = {
@@ -62,7 +65,7 @@ const fork = {
     ],
     submit: "Fork",
     async run(values) {
-      const { left = [] } = await call(vm, "fork", values);
+      const { left = [] } = await call(vm, "fork", values, WAIT);
       const notes = left.map((note) => `Not copied: ${note}`);
       toast(`Forked ${vm.metadata.name} into ${plural(values.count, "copy", "copies")}`, ...notes);
     },
@@ -79,7 +82,7 @@ const snapshot = {
     fields: [{ name: "name", label: "Name", placeholder: "generated" }],
     submit: "Take snapshot",
     async run(values) {
-      const response = await post("snapshots", { ...values, machine: vm.metadata.id }, WAIT);
+      const response = await post("snapshots", { ...values, machine: vm.metadata.id }, tenantOf(vm.metadata, WAIT));
       toast(`Took snapshot ${response.snapshot.metadata.name}`);
     },
   }),
@@ -114,7 +117,7 @@ const migrate = {
     submit: "Migrate",
     busyText: "Migrating. The move continues if you close this dialog.",
     async run(values) {
-      const { node, mode, notLive } = await call(vm, "migrate", values);
+      const { node, mode, notLive } = await call(vm, "migrate", values, WAIT);
       toast(`Migrated ${vm.metadata.name} to ${node} (${mode})`, notLive && `Not live: ${notLive}`);
     },
   }),
@@ -122,7 +125,8 @@ const migrate = {
 
 const suspend = {
   ...simple("Suspend", inPhase("running", "paused"), true),
-  run: (vm) => whileShowing(`Suspending ${vm.metadata.name}…`, call(vm, "suspend")),
+  run: (vm) => whileShowing(`Suspending ${vm.metadata.name}…`, call(vm, "suspend", {}, WAIT)),
+  bulk: { run: (vm) => call(vm, "suspend", {}, WAIT) },
 };
 
 function leavePage(vm) {
@@ -138,6 +142,7 @@ export const vmActions = [
   restart,
   simple("Pause", isRunning, true),
   suspend,
+  editVM,
   fork,
   snapshot,
   migrate,

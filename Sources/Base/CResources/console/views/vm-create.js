@@ -3,6 +3,7 @@
 import { path, post } from "../lib/api.js";
 import { parseCommand, parseDuration, parseList, parsePairs, parseSize } from "../lib/format.js";
 import { navigate } from "../lib/router.js";
+import { showsAllTenants } from "../lib/session.js";
 import { names, vms } from "../lib/stores.js";
 import { ask } from "../ui/dialog.js";
 import { toast } from "../ui/toast.js";
@@ -72,7 +73,7 @@ function vmFields() {
 export function openNewVM(vm) {
   if (vms.value && !vms.value.has(vm.metadata.id)) vms.value.set(vm.metadata.id, vm);
   // A user who has closed the dialog is doing something else by now.
-  if (document.querySelector("dialog[open]")) navigate(path`/vms/${vm.metadata.name}`);
+  if (document.querySelector("dialog[open]") && !showsAllTenants()) navigate(path`/vms/${vm.metadata.name}`);
   else toast(`Created VM ${vm.metadata.name}`);
 }
 

@@ -38,6 +38,11 @@ export function isReady(vm) {
   return vm.status.phase === "running" && condition(vm, "Ready")?.state === "true";
 }
 
+/** @type {(vm: object) => boolean} Whether its guest agent responds. */
+export function hasAgent(vm) {
+  return isReady(vm) || (vm.status.phase === "running" && vm.status.timeline.some(({ stage }) => stage === "agent"));
+}
+
 /** @type {(vm: object) => boolean} Whether it waits for a node with room. */
 export function isUnscheduled(vm) {
   return condition(vm, "Scheduled")?.state === "false";

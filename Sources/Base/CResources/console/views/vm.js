@@ -3,6 +3,7 @@
 import { get, path } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { Source, poll, rebuilding, region } from "../lib/live.js";
+import { pollNames } from "../lib/names.js";
 import { queryParameter, setQueryParameter } from "../lib/router.js";
 import { can } from "../lib/session.js";
 import { allVMs, vms, watchEvents } from "../lib/stores.js";
@@ -13,8 +14,10 @@ import { table } from "../ui/table.js";
 import { terminalPane } from "../ui/terminal.js";
 import { badge, card, code, empty, link, loaded } from "../ui/widgets.js";
 import { eventTable } from "./events.js";
+import { snapshotsTab } from "./snapshots.js";
 import { vmActions } from "./vm-actions.js";
-import { inPhase, isReady, vmState } from "./vm-state.js";
+import { filesTab } from "./vm-files.js";
+import { hasAgent, isReady, vmState } from "./vm-state.js";
 import { summaryTab } from "./vm-summary.js";
 
 // Each tab gets a signal and a function that returns the VM's present state.
@@ -34,7 +37,8 @@ function logsTab(signal, current) {
       h("option", { value: "" }, "Main process"),
       h("option", { value: "console", selected: isConsole() }, "Serial console"))),
     rebuilding(signal, choice, key, (inner) => (hasRun()
-      ? logPane(inner, path`vms/${current().metadata.id}/logs`, { tail: 2000, console: isConsole() })
+      ? logPane(inner, path`vms/${current().metadata.id}/logs`, { tail: 2000, console: isConsole() },
+        `${current().metadata.name}${isConsole() ? "-console" : ""}`)
       : h("div.card", empty("No output yet", "The VM has not started.")))),
   ];
 }
@@ -42,14 +46,10 @@ function logsTab(signal, current) {
 function terminalTab(signal, current) {
   // An open terminal stays through a pause or a fork, and keeps its text when the VM stops.
   let isOpen = false;
-  const key = () => (isOpen ||= isReady(current()) || (inPhase("running")(current()) && hasAgent(current())));
+  const key = () => (isOpen ||= hasAgent(current()));
   return rebuilding(signal, vms, key, (inner) => (isOpen
     ? terminalPane(inner, current().metadata.id)
     : h("div.card", empty("The VM is not running", "The terminal opens when the VM has started."))));
-}
-
-function hasAgent(vm) {
-  return vm.status.timeline.some(({ stage }) => stage === "agent");
 }
 
 function publishedPorts(vm) {
@@ -101,8 +101,9 @@ function portsTab(signal, current) {
 
 function eventsTab(signal, current) {
   const events = watchEvents(signal, { "filter.vm": current().metadata.id });
-  return region(signal, [events], () =>
-    h("div.card.flush", eventTable(events, 100, "Nothing has happened to this VM in the last 24 hours.")));
+  const names = pollNames(signal);
+  return region(signal, [events, names], () =>
+    h("div.card.flush", eventTable(events, names, 100, "Nothing has happened to this VM in the last 24 hours.")));
 }
 
 function jsonTab(signal, current) {
@@ -113,7 +114,9 @@ const TABS = [
   { path: "", title: "Summary", needs: [], render: summaryTab },
   { path: "logs", title: "Logs", needs: ["vm:use"], render: logsTab },
   { path: "terminal", title: "Terminal", needs: ["vm:use"], render: terminalTab },
+  { path: "files", title: "Files", needs: ["vm:use"], render: filesTab },
   { path: "ports", title: "Ports", needs: [], render: portsTab },
+  { path: "snapshots", title: "Snapshots", needs: ["snapshot:read"], render: snapshotsTab },
   { path: "events", title: "Events", needs: ["event:read"], render: eventsTab },
   { path: "json", title: "JSON", needs: [], render: jsonTab },
 ];
@@ -128,6 +131,7 @@ export const vmView = {
   path: "/vms/:name/:tab?",
   title: "VMs",
   needs: ["vm:read"],
+  needsTenant: true,
   render(signal, { name, tab: tabPath = "" }) {
     const find = () => allVMs().find(({ metadata }) => metadata.name === name || metadata.id === name);
     const permitted = TABS.filter((tab) => can(...tab.needs));

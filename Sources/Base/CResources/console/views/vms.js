@@ -9,6 +9,16 @@ import { vmActions } from "./vm-actions.js";
 import { createVM } from "./vm-create.js";
 import { vmProblem, vmState } from "./vm-state.js";
 
+const MOST_PORTS = 2;
+
+const portsOf = ({ spec }) => [...(spec.ports ?? []), ...(spec.clusterPorts ?? [])];
+
+function portsCell(vm) {
+  const ports = portsOf(vm);
+  const more = ports.splice(MOST_PORTS).length;
+  return chips(more > 0 ? [...ports, `${more} more`] : ports);
+}
+
 /**
  * @param {import("../lib/live.js").Source} [nodes] Adds a column for the node, if there are several.
  * @returns {(import("../ui/table.js").Column | false)[]}
@@ -16,7 +26,7 @@ import { vmProblem, vmState } from "./vm-state.js";
 export function vmColumns(nodes) {
   const nodeOf = (vm) => nodeName(nodes, vm.status.node) ?? "";
   return [
-    { ...columns.name, cell: (vm) => h("strong", resourceLink("vm", vm.metadata.name)) },
+    { ...columns.name, cell: (vm) => h("strong", resourceLink("vm", vm.metadata.name, vm)) },
     { title: "State", cell: (vm) => h("span", { title: vmProblem(vm) }, badge(vmState(vm))), sort: vmState },
     { title: "Image", class: "cut", cell: (vm) => vm.spec.image, sort: (vm) => vm.spec.image },
     nodes?.value?.length > 1 &&
@@ -24,6 +34,7 @@ export function vmColumns(nodes) {
     { title: "vCPUs", class: "wide", cell: (vm) => vm.spec.cpus, sort: (vm) => vm.spec.cpus },
     { title: "Memory", class: "wide", cell: (vm) => bytes(vm.spec.memory), sort: (vm) => vm.spec.memory },
     { title: "Address", class: "wide", cell: (vm) => vm.status.addresses[0] },
+    { title: "Ports", class: "wide", cell: portsCell },
     { title: "Labels", class: "wide text", cell: (vm) => chips(vm.metadata.labels) },
     columns.created,
   ];
@@ -40,10 +51,12 @@ export const vmsView = {
       title: "VMs",
       summary: "MicroVMs, each with a kernel of its own.",
       noun: ["VM"],
+      isPerTenant: true,
       sources: [vms, nodes],
       items: allVMs,
       columns: () => vmColumns(nodes),
-      text: (vm) => [vmState(vm), vm.spec.image, nodeName(nodes, vm.status.node), ...vm.status.addresses],
+      text: (vm) =>
+        [vmState(vm), vm.spec.image, nodeName(nodes, vm.status.node), ...vm.status.addresses, ...portsOf(vm)],
       facet: {
         name: "state",
         all: "All states",

@@ -1,6 +1,6 @@
 // The list of volumes.
 
-import { WAIT, path, post } from "../lib/api.js";
+import { WAIT, path, post, tenantOf } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, exactSize, parseSize } from "../lib/format.js";
 import { allVMs, names } from "../lib/stores.js";
@@ -33,6 +33,8 @@ const create = {
   }),
 };
 
+const vmNames = (tenant) => allVMs().filter((vm) => vm.metadata.tenant === tenant).map((vm) => vm.metadata.name);
+
 const actions = [
   {
     label: "Attach",
@@ -44,14 +46,14 @@ const actions = [
           name: "machine",
           label: "VM",
           required: true,
-          suggestions: Promise.resolve(allVMs().map((vm) => vm.metadata.name)),
+          suggestions: Promise.resolve(vmNames(metadata.tenant)),
           isHalf: true,
         },
         { name: "path", label: "Mount point", placeholder: "/data", required: true, isHalf: true },
         { name: "readOnly", label: "Read-only", type: "checkbox" },
       ],
       submit: "Attach",
-      run: (values) => post(path`volumes/${metadata.id}/attach`, values),
+      run: (values) => post(path`volumes/${metadata.id}/attach`, values, tenantOf(metadata)),
     }),
   },
   {
@@ -64,7 +66,7 @@ const actions = [
       fields: [{ name: "machine", label: "VM", options: spec.attachments.map(({ machine, name }) => [machine, name]) }],
       submit: "Detach",
       isDestructive: true,
-      run: (values) => post(path`volumes/${metadata.id}/detach`, values),
+      run: (values) => post(path`volumes/${metadata.id}/detach`, values, tenantOf(metadata)),
     }),
   },
   {
@@ -74,7 +76,7 @@ const actions = [
       title: `Resize ${metadata.name}`,
       fields: [{ ...size, value: exactSize(spec.size), hint: "A volume can only grow." }],
       submit: "Resize",
-      run: (values) => post(path`volumes/${metadata.id}/resize`, values, WAIT),
+      run: (values) => post(path`volumes/${metadata.id}/resize`, values, tenantOf(metadata, WAIT)),
     }),
   },
   deleteAction("volume", "Its data is deleted for good.", { query: WAIT }),
@@ -82,7 +84,7 @@ const actions = [
 
 function attachments(volume) {
   return volume.spec.attachments.map(({ name, path: mountPoint, readOnly }) =>
-    h("div", resourceLink("vm", name), " at ", code(mountPoint), readOnly && " (read-only)"));
+    h("div", resourceLink("vm", name, volume), " at ", code(mountPoint), readOnly && " (read-only)"));
 }
 
 /** @type {import("../lib/router.js").View} */
@@ -94,6 +96,7 @@ export const volumesView = {
     title: "Volumes",
     summary: "Disks that outlive the VMs that use them.",
     noun: ["volume"],
+    isPerTenant: true,
     sources: [pollList(signal, "volumes")],
     columns: () => [
       columns.name,
