@@ -92,7 +92,7 @@ let base: [Target] = [
     ),
     .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive"), .linkedLibrary("z")]),
     .target(name: "CDescriptors"),
-    .target(name: "CResources", exclude: ["console"]),
+    .target(name: "CResources", exclude: ["console", "interpreter"]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
     module("CoveyValues", []),
     module("CoveyModel", ["CoveyValues"]),
@@ -185,7 +185,7 @@ let surfaces: [Target] = [
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
             "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", nioWebSocket,
-            "CoveyArchive", "CDescriptors", "CResources",
+            "CoveyArchive", "CDescriptors", "CResources", "CoveyGuestProtocol",
         ]),
 ]
 
@@ -198,10 +198,17 @@ let frontEnds: [Target] = [
             logging, nioCore,
         ]),
     module(
+        "CoveyE2B",
+        [
+            "CoveyClient", "CoveyAPI", "CoveyHTTP", "CoveyModel", "CoveySystem", "CArchive", "CResources", crypto,
+            nioCore,
+        ]),
+    module("CoveyMCP", ["CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
+    module(
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            "CoveyBuild", "CoveyPKI", argumentParser, crypto, subprocess,
+            "CoveyBuild", "CoveyHTTP", "CoveyMCP", "CoveyPKI", argumentParser, crypto, subprocess,
         ]),
 ]
 
@@ -228,7 +235,7 @@ let assembly: [Target] = [
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
-            "CoveyAPI", "CoveyFirecracker",
+            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
 ]
@@ -245,7 +252,7 @@ let executables: [Target] = [
         dependencies: [
             "CoveyCluster", "CBuild", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon", "CoveyDoctor",
             "CoveyModel",
-            "CoveyDocker", "CoveyNode", "CoveyRegistry", "CoveySystem",
+            "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
         swiftSettings: common, linkerSettings: startsQuickly + writesProfile),
@@ -343,7 +350,8 @@ let suites: [Target] = [
             "CoveyControl", "CoveyScheduler", "CoveyRepositories", "CoveyModel", "CoveyTesting", "CoveyNode",
             "CoveyGuardProtocol", logging,
         ]),
-    tests("CoveyDockerTests", ["CoveyDocker", "CoveyBuild", "CoveyModel"]),
+    tests("CoveyDockerTests", ["CoveyDocker", "CoveyBuild", "CoveyHTTP", "CoveyModel"]),
+    tests("CoveyE2BTests", ["CoveyE2B", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyOTLP", "CoveyTelemetry", "CoveyModel", logging]),
@@ -373,7 +381,7 @@ let suites: [Target] = [
     tests(
         "CoveyMachineTests",
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
-        exclude: ["Docker", "Internet", "Images", "Manual/follow.py"]),
+        exclude: ["Docker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.

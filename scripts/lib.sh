@@ -132,10 +132,11 @@ END
     chmod +x $directory/keepalived
 }
 
-# Installs what tests the HTTP API and the web console into .build/web.
+# Installs what tests the HTTP API and the web console into .build/web, and the sandbox clients into .build/sandboxes.
 need_web_tools() {
     need_python_tools web playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 \
         websockets==17.4
+    need_python_tools sandboxes e2b==2.68.0 e2b-code-interpreter==2.11.15 mcp==2.4.1
     # Installing nginx would start a service.
     [ -x .build/nginx/usr/sbin/nginx ] && return
     say "download nginx"

@@ -24,7 +24,7 @@ def first_byte(command, environment):
 
 
 class Daemon:
-    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0, ssh_server=False):
+    def __init__(self, programs, place="/tmp", namespace=None, boot_templates=0, ssh_server=False, image=None):
         """`namespace` is the pid of a process whose network the daemon gets; without one, machines have none."""
         self.enter = ["nsenter", f"--net=/proc/{namespace}/ns/net", "--"] if namespace else []
         self.covey = f"{programs}/covey"
@@ -34,6 +34,7 @@ class Daemon:
         self.environment = {**os.environ, "COVEY_HOST": f"unix:{self.socket}"}
         self.boot_templates = boot_templates
         self.ssh_server = ssh_server
+        self.image = image
         self.process = None
 
     def __enter__(self):
@@ -48,6 +49,8 @@ class Daemon:
                 # Only `kernel import debian` downloads the guests' ssh server, and it needs the host's network.
                 self.launch(["env", "COVEY_NETWORK_MODE=off"], log)
                 self.run("kernel", "import", "debian", limit=600)
+                if self.image:
+                    self.run("image", "build", self.image, limit=1200)
                 self.process.terminate()
                 self.process.wait(30)
                 self.stop_guard()

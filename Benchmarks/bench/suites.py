@@ -14,6 +14,7 @@ from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
 from .density import interfaces, stopped_vms
 from .docker import build, docker_run
+from .sandboxes import sandboxes
 from .figures import alone, against
 from .forks import fork_many, fork_memory, forks, snapshot_pause, starts
 from .http_api import http
@@ -311,6 +312,7 @@ SUITES = {
     "task-run": (task_run, True, False),
     "task-rate": (task_rate, False, True),
     "metrics": (metrics, False, True),
+    "sandboxes": (sandboxes, False, False),
     "docker-run": (docker_run, False, False),
     "build": (build, False, False),
 }

@@ -1,3 +1,4 @@
+import CoveyHTTP
 import CoveyModel
 import Testing
 

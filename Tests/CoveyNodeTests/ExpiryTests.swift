@@ -27,6 +27,24 @@ import Testing
         }
     }
 
+    @Test(
+        "another expiry action keeps the VM, even a protected one, and ends its TTL",
+        arguments: [ExpiryAction.suspend, .stop])
+    func kept(action: ExpiryAction) async throws {
+        try await Rig.with { rig in
+            let time = ManualTime()
+            try rig.start(clock: time.node)
+            let (machine, created) = try await rig.create("web") {
+                ($0.expiresAt, $0.onExpiry, $0.protected) = (time.at(.seconds(100)), action, true)
+            }
+            _ = try await rig.wait(created)
+            await time.reach(.seconds(100))
+            let down = try #require(try await rig.wait(machine.metadata.id, "down") { $0?.status.phase == .stopped })
+            #expect(down.spec.expiresAt == nil && !down.spec.deleting)
+            #expect((down.status.suspended != nil) == (action == .suspend))
+        }
+    }
+
     @Test("a time that is over while no daemon runs is carried out by the next one, also for a machine that is stopped")
     func meanwhile() async throws {
         try await Rig.with { rig in

@@ -14,7 +14,7 @@ import Testing
 
         @Sendable func take(_ piece: ExecOutput) {
             switch piece {
-            case .started(let id): started.withLock { $0.append(id) }
+            case .started(let id, _): started.withLock { $0.append(id) }
             case .stdout(let bytes): output.withLock { $0 += bytes }
             case .stderr(let bytes): errors.withLock { $0 += bytes }
             case .caughtUp, .exited: break

@@ -107,6 +107,10 @@ final class FakeGateway: NodeGateway {
         state.withLock { $0.signals.append(signal) }
     }
 
+    func write(on node: NodeID, _ machine: VirtualMachine, exec: String, _ input: ExecInput) async throws {
+        if case .signal(let number) = input { state.withLock { $0.signals.append(number) } }
+    }
+
     func logs(
         on node: NodeID, _ machine: VirtualMachine, _ query: LogQuery,
         output: @escaping @Sendable (LogChunk) async throws -> Void

@@ -12,6 +12,7 @@ final class ExecStream: GuestExecStream {
         var credited: [GuestOutput: UInt64] = [:]
         var end: Result<GuestExit, CoveyError>?
         var endDelivered = false
+        var pid: Int32?
         var inputTaken: UInt64 = 0
         var inputSent: UInt64 = 0
         var inputCredit: UInt64 = 0
@@ -60,11 +61,13 @@ final class ExecStream: GuestExecStream {
     }
 
     var inputTaken: UInt64 { state.withLock { $0.inputTaken } }
+    var pid: Int32? { state.withLock { $0.pid } }
 
     // MARK: from the session
 
     func opened(_ attached: GuestReply.Attached) {
         state.withLock { state in
+            state.pid = attached.pid
             state.inputTaken = attached.inputTaken
             state.inputSent = attached.inputTaken
             state.inputCredit = attached.inputCredit

@@ -304,7 +304,7 @@ package struct Daemon: Sendable {
             limits: MachineLimits(cpus: host.cpus, memory: host.memory), architecture: host.architecture,
             rateLimit: settings.rateLimit.map { RateLimit(configured: $0) } ?? RateLimit(),
             catalogs: settings.catalogs.map(\.name))
-        server.remote = settings.remote
+        (server.remote, server.httpFrontEnd) = (settings.remote, settings.httpFrontEnd)
         server.remote.names.append(host.name)
         return server
     }

@@ -1,5 +1,6 @@
 package import CoveyAPI
 package import CoveyCluster
+package import CoveyHTTP
 package import CoveyModel
 package import CoveyNode
 package import CoveyRegistry
@@ -62,6 +63,8 @@ package struct DaemonSettings: Sendable {
     package var clusterWatchdog: String?
     /// Serves other products' clients until it is cancelled. It gets the API and, in a cluster, this node's name.
     package var frontEnds: (@Sendable (any InProcessAPI, String?) async throws -> Void)?
+    /// Makes the front end that shares the HTTP listener.
+    package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
 
     /// Settings with defaults.
     package init(paths: DaemonPaths, root: String? = nil) {

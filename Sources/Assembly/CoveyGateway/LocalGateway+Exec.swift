@@ -25,6 +25,7 @@ extension LocalGateway {
         var request = GuestExecRequest(
             id: command.id, program: command.program, terminalSize: size,
             overflow: command.detach ? .blockWhileAttached : .block)
+        (request.timeout, request.isLogin) = (command.options.timeout, command.options.isLogin)
         request.isCommand = machine.spec.commandExec == command.id
         // A process with a terminal is a session: it outlives the client, who comes back with attach.
         let hangsUp = !command.detach && !command.program.terminal
@@ -32,8 +33,8 @@ extension LocalGateway {
         do {
             let channel = try await agent.exec(id, request)
             started = channel
-            try await output(.started(command.id))
-            if command.detach { return }
+            try await output(.started(command.id, pid: channel.pid))
+            if command.detach, !command.options.follows { return }
             try await agent.visits.during(id) {
                 try await relay(channel, input: input, hangUp: hangsUp, skip: (0, 0), isStrict: true, output: output)
             }
@@ -48,6 +49,12 @@ extension LocalGateway {
         try await agent.discard(id, exec: command.id)
     }
 
+    package func write(on node: NodeID, _ machine: VirtualMachine, exec: String, _ input: ExecInput) async throws {
+        try await check(node, machine)
+        try await agent.checkAwake(machine.metadata.id)
+        try await agent.channel(machine.metadata.id, exec).send(input)
+    }
+
     package func attach(
         on node: NodeID, _ machine: VirtualMachine, _ command: AttachCommand, input: ExecInputs,
         output: @escaping @Sendable (ExecOutput) async throws -> Void
@@ -56,7 +63,7 @@ extension LocalGateway {
         // A terminal would show nothing, and say nothing of why.
         if command.size != nil { try await agent.checkAwake(machine.metadata.id) }
         let channel = try await agent.channel(machine.metadata.id, command.exec)
-        try await output(.started(command.exec))
+        try await output(.started(command.exec, pid: channel.pid))
         var skip = (command.stdoutOffset ?? 0, command.stderrOffset ?? 0)
         var caughtUp: (Int64, Int64)?
         if let recent = command.recent, channel.hasBegun {
@@ -147,7 +154,7 @@ extension LocalGateway {
                         gaps.note(entry)
                         if isStrict, case .exit(let code) = entry.content { try gaps.checkComplete(exitCode: code) }
                         if case .exit = entry.content, behind != nil { try await output(.caughtUp) }
-                        try await tell(entry, skip, output)
+                        try await tell(entry, of: channel, skip, output)
                         switch entry.content {
                         case .output(let bytes): done.0 = entry.offset + Int64(bytes.count)
                         case .error(let bytes): done.1 = entry.offset + Int64(bytes.count)
@@ -164,7 +171,8 @@ extension LocalGateway {
     }
 
     private func tell(
-        _ entry: JournalEntry, _ skip: (Int64, Int64), _ output: @Sendable (ExecOutput) async throws -> Void
+        _ entry: JournalEntry, of channel: ExecChannel, _ skip: (Int64, Int64),
+        _ output: @Sendable (ExecOutput) async throws -> Void
     ) async throws {
         switch entry.content {
         case .output(let bytes):
@@ -178,7 +186,7 @@ extension LocalGateway {
                 try await output(.stderr(Array("covey: \(count) bytes of output were lost\n".utf8)))
             }
         case .exit(let code):
-            try await output(.exited(ExecExit(code: code, signal: code > 128 ? code - 128 : nil)))
+            try await output(.exited(channel.exit(code)))
         }
     }
 
@@ -186,14 +194,8 @@ extension LocalGateway {
         var closed = false
         for try await item in input {
             do {
-                switch item {
-                case .standardInput(let bytes): try await channel.write(bytes)
-                case .end:
-                    closed = true
-                    try await channel.closeInput()
-                case .resize(let size): try await channel.resize(guestSize(size))
-                case .signal(let number): try await channel.signal(number)
-                }
+                if item == .end { closed = true }
+                try await channel.send(item)
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
                 // The program has ended; its exit code is on its way.
                 return
@@ -209,4 +211,15 @@ extension LocalGateway {
 /// A size as the guest protocol writes it.
 func guestSize(_ size: TerminalSize) -> GuestTerminalSize {
     GuestTerminalSize(rows: UInt16(clamping: size.rows), columns: UInt16(clamping: size.columns))
+}
+
+extension ExecChannel {
+    fileprivate func send(_ input: ExecInput) async throws {
+        switch input {
+        case .standardInput(let bytes): try await write(bytes)
+        case .end: try await closeInput()
+        case .resize(let size): try await resize(guestSize(size))
+        case .signal(let number): try await signal(number)
+        }
+    }
 }

@@ -37,8 +37,14 @@ struct UnboundMachines {
             return false
         }
         let cancelled = operations.filter(\.spec.cancelRequested)
-        let isExpired = spec.expiresAt.map { now >= $0 } == true && !spec.protected
-        if isExpired || cancelled.contains(where: { $0.spec.kind == .createMachine }) {
+        let isDue: @Sendable (MachineSpec) -> Bool = { [now] spec in
+            spec.expiresAt.map { now >= $0 } == true && !(spec.protected && spec.isDeletedAtExpiry)
+        }
+        if isDue(spec) {
+            _ = try await repositories.machines.updateSpec(id) { if isDue($0) { $0.expire() } }
+            return false
+        }
+        if cancelled.contains(where: { $0.spec.kind == .createMachine }) {
             _ = try await repositories.machines.updateSpec(id) { $0.deleting = true }
             return false
         }

@@ -14,6 +14,10 @@ package enum Agent {
             covey_raise_limits()
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }
+        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == FileServer.argument {
+            covey_ignore_broken_pipes()
+            return FileServer.main(defaultUser: CommandLine.arguments[2])
+        }
         guard getpid() == 1 else {
             agentLog("this program must run as the first process of a VM")
             return 2
@@ -50,7 +54,7 @@ package enum Agent {
     private static let abilities: GuestAbilities = [
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
-        .plugging, .fork, .runtime, .warmUp, .flush, .containers,
+        .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes,
     ]
 
     private static func serve(_ hello: GuestHello, besideInit: GuestConfiguration?) throws(SystemError) {

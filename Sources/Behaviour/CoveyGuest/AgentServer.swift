@@ -107,6 +107,7 @@ package final class AgentServer {
             detachAll()
             hello.protocolVersion = min(open.version, guestProtocolVersion)
             hello.ready = hello.ready || readiness?.isReady == true
+            hello.hasDetachedExecs = execs.values.contains(where: \.isDetached)
             send(session.hello(hello))
             readiness?.repeatProblem()
             health.repeatVerdict()
@@ -306,12 +307,12 @@ package final class AgentServer {
             send(session.channelClosed(channel: channel, CoveyError(.conflict, "the VM resumed as a fork")))
         }
         detachAll()
-        for id in order where id != mainExecID {
+        for id in order where id != mainExecID && execs[id]?.isDetached != true {
             if let exec = execs.removeValue(forKey: id) { cutOff.take(exec) }
         }
-        order.removeAll { $0 != mainExecID }
+        order.removeAll { execs[$0] == nil }
         lastServed = 0
-        execs[mainExecID]?.beginAnew()
+        for exec in execs.values { exec.beginAnew() }
     }
 
     private func find(_ id: String) throws(CoveyError) -> Exec {
@@ -401,7 +402,9 @@ package final class AgentServer {
         exec.attachment = Exec.Attachment(channel: attachment.channel, window: window, next: from, credit: credit)
         channels[attachment.channel] = id
         inputCredits[attachment.channel] = exec.inputCredit
-        return GuestReply.Attached(from: from, inputTaken: exec.inputTaken, inputCredit: exec.inputCredit)
+        var attached = GuestReply.Attached(from: from, inputTaken: exec.inputTaken, inputCredit: exec.inputCredit)
+        attached.pid = exec.pid
+        return attached
     }
 
     private func acknowledge(_ id: String) throws(CoveyError) {

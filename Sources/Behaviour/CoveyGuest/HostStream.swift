@@ -62,6 +62,11 @@ final class HostStream {
                 Program(
                     arguments: [program, GuestStreamRequest.copyProgram] + arguments, workingDirectory: "/",
                     user: user ?? "0:0", standardInput: true), defaults)
+        case .files:
+            start(
+                Program(
+                    arguments: [program, FileServer.argument, defaults.user ?? "0"], workingDirectory: "/", user: "0:0",
+                    standardInput: true), defaults)
         case .dial(let endpoint):
             isSocket = true
             connecting = GuestDial(endpoint, loop: loop) { [weak self] result in self?.connected(result) }

@@ -50,6 +50,9 @@ package struct GuestExecRequest: Hashable, Sendable {
     /// Whether the VM exists to run it, as for a task. It gets the stop signal, and in a VM without a main process also
     /// the process environment of one. Older agents ignore this.
     package var isCommand = false
+    /// As in ``ExecOptions``; only for agents with ``GuestAbilities/sandboxes``.
+    package var timeout: Duration?
+    package var isLogin = false
 
     /// Makes a request.
     package init(
@@ -100,6 +103,8 @@ package struct GuestExecInfo: Hashable, Sendable {
     package var kept: [GuestOutput: UInt64]
     /// Bytes of standard input that the guest has taken.
     package var inputTaken: UInt64
+    /// What it is running, without the environment and shortened; nil once it has ended, and from older agents.
+    package var program: Program?
 
     /// Makes an information.
     package init(

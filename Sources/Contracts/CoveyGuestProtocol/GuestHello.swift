@@ -56,6 +56,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let flush = GuestAbilities(rawValue: 1 << 45)
     /// Accepts connections for the host, mounts single files and a read-only root, and packs one file system.
     package static let containers = GuestAbilities(rawValue: 1 << 46)
+    /// Serves ``GuestFileRequest``, follows an exec's timeout and login option, and keeps detached execs in a fork.
+    package static let sandboxes = GuestAbilities(rawValue: 1 << 47)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.
@@ -99,6 +101,8 @@ package struct GuestHello: Hashable, Sendable {
     package var ready: Bool
     /// Whether programs are kept from running, as ``GuestRequest/hold`` asked.
     package var held: Bool
+    /// Whether it has execs that a fork keeps.
+    package var hasDetachedExecs = false
 
     /// Makes a hello.
     package init(

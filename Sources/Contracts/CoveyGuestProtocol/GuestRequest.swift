@@ -72,7 +72,7 @@ package struct GuestGoingOn: Hashable, Sendable {
 ///
 /// The machine takes it on in this order: the clock and what is random; name and interfaces, and open TCP connections
 /// whose address is gone are reset; machine id, and host keys of the image's own ssh server; whatever a host had opened
-/// (programs but for ``mainExecID``, attachments, streams) is cut off, and the main program's output begins anew at
+/// (attached execs, attachments, streams) is cut off, and the output of the other programs begins anew at
 /// offset 0; then the executable files of `/etc/covey/fork.d` run, one after another in the order of their names, with
 /// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds in all. Only then its programs go on, and only then
 /// ``GuestRequest/goOn(_:)`` is answered, after at most 8 seconds. One of those files that fails, or is ended, is on the console and
@@ -131,6 +131,8 @@ package struct GuestReply: Hashable, Sendable {
         package var inputTaken: UInt64
         /// Input may be sent up to this offset.
         package var inputCredit: UInt64
+        /// The process id of an exec.
+        package var pid: Int32?
 
         /// Makes an answer.
         package init(from: [GuestOutput: UInt64] = [:], inputTaken: UInt64 = 0, inputCredit: UInt64 = 0) {

@@ -178,6 +178,9 @@ package protocol GuestExecStream: Sendable {
     /// with this byte.
     var inputTaken: UInt64 { get }
 
+    /// The process id in the guest; nil if it never ran, and from older agents.
+    var pid: Int32? { get }
+
     /// The next of the program's output; nil after ``GuestExecOutput/ended(_:)``.
     /// Errors: how the session ended; ``ErrorCode/conflict`` when another took the program over.
     func next() async throws -> GuestExecOutput?

@@ -17,6 +17,8 @@ package struct GuestStreamRequest: Hashable, Sendable {
         case dial(GuestEndpoint)
         /// The next connection to a listener of the agent.
         case accept(GuestEndpoint)
+        /// The agent's file server, for one ``GuestFileRequest``.
+        case files
     }
 
     /// What is at its other end.
@@ -29,6 +31,7 @@ package struct GuestStreamRequest: Hashable, Sendable {
 extension GuestStreamRequest {
     func encode(_ out: inout FieldWriter) {
         switch purpose {
+        case .files: out.put(1, UInt64(4))
         case .copy(let arguments, let user):
             out.put(1, UInt64(1))
             for argument in arguments { out.put(2, argument) }
@@ -45,6 +48,7 @@ extension GuestStreamRequest {
     init(_ fields: FieldReader) throws(FrameFault) {
         switch try fields.number(1) {
         case 1: purpose = .copy(arguments: fields.texts(2), user: fields.text(3))
+        case 4: purpose = .files
         case let kind where kind == 2 || kind == 3:
             let port = try fields.number(4, as: UInt16.self) ?? 0
             let endpoint: GuestEndpoint = fields.text(5).map { .socket($0) } ?? .port(port)

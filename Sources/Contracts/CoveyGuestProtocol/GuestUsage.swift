@@ -8,6 +8,19 @@ package struct GuestUsage: Hashable, Sendable {
     package var available: ByteCount
     /// Programs that ran or wanted to, averaged over a minute.
     package var load: Double
+    /// Bytes of the page cache, and of the root file system. Older agents report none.
+    package var cached: Int64?
+    package var diskTotal: Int64?
+    package var diskUsed: Int64?
+
+    /// Nil for an older agent.
+    package var sample: GuestSample? {
+        guard let cached, let diskTotal, let diskUsed else { return nil }
+        var sample = GuestSample()
+        (sample.memoryTotal, sample.memoryUsed) = (memory.bytes, memory.bytes - available.bytes)
+        (sample.memoryCached, sample.diskTotal, sample.diskUsed) = (cached, diskTotal, diskUsed)
+        return sample
+    }
 
     /// Makes one.
     package init(memory: ByteCount, available: ByteCount, load: Double) {
@@ -23,6 +36,9 @@ extension GuestUsage {
         out.put(2, UInt64(clamping: available.bytes))
         // Hundredths, as the kernel says it.
         out.put(3, UInt64(clamping: Int64((load * 100).rounded())))
+        out.put(4, signed: cached)
+        out.put(5, signed: diskTotal)
+        out.put(6, signed: diskUsed)
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -30,6 +46,7 @@ extension GuestUsage {
             memory: ByteCount(try fields.number(1, as: Int64.self) ?? 0),
             available: ByteCount(try fields.number(2, as: Int64.self) ?? 0),
             load: Double(try fields.number(3, as: UInt32.self) ?? 0) / 100)
+        (cached, diskTotal, diskUsed) = (try fields.signed(4), try fields.signed(5), try fields.signed(6))
     }
 }
 

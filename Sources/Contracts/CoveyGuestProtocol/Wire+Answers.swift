@@ -17,6 +17,7 @@ extension GuestHello {
         out.put(11, hostname)
         out.put(12, flag: ready)
         out.put(13, flag: held)
+        out.put(14, flag: hasDetachedExecs)
         return out.bytes
     }
 
@@ -28,12 +29,14 @@ extension GuestHello {
             agentStarted: try fields.signed(6).map { .microseconds($0) },
             modulesLoaded: try fields.signed(7).map { .microseconds($0) },
             rootMounted: try fields.signed(8).map { .microseconds($0) })
-        return GuestHello(
+        var hello = GuestHello(
             protocolVersion: version, abilities: GuestAbilities(rawValue: try fields.number(2) ?? 0),
             agentVersion: fields.plainText(3) ?? "", bootID: fields.plainText(4) ?? "",
             kernelRelease: fields.plainText(5) ?? "",
             timings: timings, configured: try fields.flag(9), problem: try fields.error(10),
             hostname: fields.plainText(11), ready: try fields.flag(12), held: try fields.flag(13))
+        hello.hasDetachedExecs = try fields.flag(14)
+        return hello
     }
 }
 
@@ -50,6 +53,7 @@ extension GuestReply {
                 $0.put(1, attached.from)
                 $0.put(2, attached.inputTaken)
                 $0.put(3, attached.inputCredit)
+                $0.put(4, signed: attached.pid.map(Int64.init))
             }
         }
         for port in ports { out.put(6) { port.encode(&$0) } }
@@ -73,6 +77,7 @@ extension GuestReply {
             reply.attached = Attached(
                 from: try attached.offsets(1), inputTaken: try attached.number(2) ?? 0,
                 inputCredit: try attached.number(3) ?? 0)
+            reply.attached?.pid = try attached.signed32(4)
         }
         for port in try fields.messages(6) {
             guard reply.ports.count < ListeningPort.mostInGuest else {
@@ -93,12 +98,14 @@ extension GuestExecInfo {
         out.put(4, written)
         out.put(5, kept)
         out.put(6, inputTaken)
+        if let program { out.put(7, program) }
     }
 
     fileprivate init(_ fields: FieldReader) throws(FrameFault) {
         self.init(
             id: try fields.required(1), pid: try fields.signed32(2), exit: try fields.exit(3),
             written: try fields.offsets(4), kept: try fields.offsets(5), inputTaken: try fields.number(6) ?? 0)
+        program = try fields.program(7)
     }
 }
 

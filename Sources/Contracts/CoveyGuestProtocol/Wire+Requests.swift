@@ -229,6 +229,8 @@ extension GuestExecRequest {
         out.put(4, UInt64(overflow.rawValue))
         if let shell { out.put(40) { shell.encode(&$0) } }
         out.put(46, flag: isCommand)
+        out.put(47, signed: timeout?.wholeMilliseconds)
+        out.put(48, flag: isLogin)
     }
 
     fileprivate init(_ fields: FieldReader) throws(FrameFault) {
@@ -238,5 +240,6 @@ extension GuestExecRequest {
             overflow: try fields.value(4, GuestOverflow.self))
         if let inner = try fields.message(40) { shell = try GuestShell(inner) }
         isCommand = try fields.flag(46)
+        (timeout, isLogin) = (try fields.signed(47).map { .milliseconds($0) }, try fields.flag(48))
     }
 }

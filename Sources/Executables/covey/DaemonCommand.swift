@@ -4,6 +4,7 @@ internal import CoveyCluster
 internal import CoveyConfiguration
 internal import CoveyDaemon
 internal import CoveyDocker
+internal import CoveyE2B
 internal import CoveyModel
 internal import CoveyNode
 internal import CoveyRegistry
@@ -129,6 +130,7 @@ struct DaemonCommand: AsyncParsableCommand {
             socket: DaemonEndpoint.dockerSocket(beside: folders.socket), group: settings.socketGroup,
             memory: configuration.dockerMemory)
         settings.frontEnds = { await DockerServer(api: $0, settings: docker, node: $1).run() }
+        settings.httpFrontEnd = { E2BServer(api: $0, domain: configuration.e2bDomain) }
         return settings
     }
 

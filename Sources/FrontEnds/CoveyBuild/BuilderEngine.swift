@@ -1,4 +1,5 @@
 package import CoveyClient
+package import CoveyHTTP
 package import CoveyModel
 internal import CoveySystem
 
@@ -22,8 +23,8 @@ package struct BuilderEngine: Sendable {
             // dockerd may answer before it has read the body.
             async let head = MessageReader(connection.read)
             if let body {
-                try await body { if !$0.isEmpty { try await connection.write(Self.chunk($0)) } }
-                try await connection.write(Self.chunk([]))
+                try await body { if !$0.isEmpty { try await connection.write(MessageReader.chunk($0)) } }
+                try await connection.write(MessageReader.chunk([]))
             }
             var response = try await head
             guard response.status < 400 else {
@@ -40,9 +41,5 @@ package struct BuilderEngine: Sendable {
         try await withDeadline(.seconds(300), "waiting for the builder") {
             try await send(request) { response, _ in try await response.json() }
         }
-    }
-
-    private static func chunk(_ bytes: [UInt8]) -> [UInt8] {
-        Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + [13, 10]
     }
 }

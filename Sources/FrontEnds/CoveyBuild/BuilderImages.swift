@@ -1,4 +1,5 @@
 internal import CoveyClient
+internal import CoveyHTTP
 package import CoveyModel
 
 /// Moves images between a builder and Covey, whose names are the ones that count.

@@ -1,4 +1,5 @@
 package import CoveyClient
+internal import CoveyHTTP
 package import CoveyModel
 
 // A root file system is read in a VM, so the host parses no guest's disk.

@@ -132,7 +132,7 @@ struct RootCommand: AsyncParsableCommand {
                     subcommands: [
                         LoginCommand.self, ContextCommand.self, AuthCommand.self, TenantCommand.self,
                         APITokenCommand.self, RoleCommand.self, QuotaCommand.self, AuditCommand.self,
-                        UICommand.self, DockerCommand.self,
+                        UICommand.self, DockerCommand.self, E2BCommand.self, MCPCommand.self,
                     ]),
                 CommandGroup(
                     name: "System",

@@ -1,4 +1,5 @@
 internal import CoveyClient
+internal import CoveyHTTP
 internal import CoveyModel
 internal import Crypto
 

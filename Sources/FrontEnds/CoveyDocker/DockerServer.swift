@@ -87,21 +87,7 @@ package struct DockerServer: Sendable {
                 : [.unsupported: .badRequest, .unauthenticated: .unauthorized][problem.error.code]
                     ?? .internalServerError
             try await exchange.send(
-                status, text: JSONValue.fields(["message": error.dockerMessage]).encoded() + "\n", type: Call.json)
+                status, text: JSONValue.fields(["message": error.oneLine]).encoded() + "\n", type: Call.json)
         }
-    }
-}
-
-extension Error {
-    /// The message, causes and remedy in one line, since Docker's errors have no other fields.
-    var dockerMessage: String {
-        let error = Problem(self).error
-        return ([error.message] + error.causes).joined(separator: ": ") + (error.remedy.map { ": \($0)" } ?? "")
-    }
-}
-
-extension CoveyError {
-    static func refusing(_ option: String, _ alternative: String) -> CoveyError {
-        CoveyError(.unsupported, "Covey does not support \(option)", remedy: alternative)
     }
 }

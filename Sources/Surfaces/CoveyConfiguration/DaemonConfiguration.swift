@@ -33,6 +33,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var memory: ByteCount
     /// Memory of Docker containers that set no limit.
     package var dockerMemory: ByteCount
+    /// The domain of the host names of sandboxes' ports.
+    package var e2bDomain: String?
     /// covey-guard; nil is the one beside this program.
     package var guardProgram: String?
     /// covey-guest; nil is the one beside this program.

@@ -51,6 +51,7 @@ package struct ResolvedConfiguration: Sendable {
             accel: try reader.word(.machineAccel), cpus: try reader.number(.machineCPUs, 1...1024),
             memory: try reader.size(.machineMemory, .mebibytes(64)...(.gibibytes(1024))),
             dockerMemory: try reader.size(.dockerMemory, .mebibytes(64)...(.gibibytes(1024))),
+            e2bDomain: try reader.text(.e2bDomain),
             guardProgram: try reader.path(.programGuard), guestProgram: try reader.path(.programGuest),
             qemuProgram: try reader.path(.programQEMU),
             cloudHypervisorProgram: try reader.path(.programCloudHypervisor),
@@ -384,7 +385,7 @@ private struct SettingReader {
             .networkResolvers, .nodeName, .programGuard, .guestKernelArguments,
             .programGuest, .programQEMU, .programCloudHypervisor,
             .registryAuthorities, .registryMirrors, .registryPlainHTTP, .socketGroup, .apiListen, .apiNames, .oidcCA,
-            .oidcIssuer, .httpListen:
+            .oidcIssuer, .httpListen, .e2bDomain:
             ""
         case .socketPath: folders.socket
         case .store: "sqlite"

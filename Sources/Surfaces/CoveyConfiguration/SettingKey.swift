@@ -14,6 +14,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
     case consoleLimit = "console.limit"
     case diskStrategy = "disk.strategy"
     case dockerMemory = "docker.memory"
+    case e2bDomain = "e2b.domain"
     case etcdAuthority = "etcd.authority"
     case etcdJoin = "etcd.join"
     case etcdListen = "etcd.listen"
@@ -78,6 +79,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
             "watchdog device, such as /dev/watchdog, that resets this host if the guard of its HA VMs freezes"
         case .consoleLimit: "amount of console output kept per VM"
         case .diskStrategy: "how root disks are created: auto, reflink, qcow2, device-mapper or copy"
+        case .e2bDomain: "DOMAIN[:PORT] whose subdomains lead to the HTTP listener, for the ports of sandboxes"
         case .dockerMemory: "memory of a Docker container that sets no limit"
         case .etcdAuthority:
             "directory with the CA (ca.pem, ca.key) shared by all etcd members (default: generate a CA)"

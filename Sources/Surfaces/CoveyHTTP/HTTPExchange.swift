@@ -76,6 +76,16 @@ package final class HTTPExchange: Sendable {
 
     package func endStream() async throws { try await finish(after: []) }
 
+    /// Begins a streamed response with any status.
+    ///
+    /// - Parameter type: Nil to send only the given headers, as a proxy does.
+    package func begin(_ status: HTTPResponse.Status, type: String?, headers: HTTPFields = [:]) async throws {
+        state.withLock { $0 = .streaming }
+        var headers = headers
+        if head.method == .head { headers[.connection] = "close" }
+        try await write([responseHead(status, type, headers)]).get()
+    }
+
     /// Runs `body`, and cancels it if the connection closes first.
     package func whileConnected(_ body: @escaping @Sendable () async throws -> Void) async throws {
         try await untilFirst(body) { [cancellation] in
@@ -99,14 +109,19 @@ package final class HTTPExchange: Sendable {
         }
     }
 
-    private func responseHead(_ status: HTTPResponse.Status, _ type: String, _ given: HTTPFields) -> HTTPResponsePart {
+    private func responseHead(_ status: HTTPResponse.Status, _ type: String?, _ given: HTTPFields) -> HTTPResponsePart {
         var fields = given
-        (fields[.contentType], fields[.xContentTypeOptions]) = (type, "nosniff")
-        // Guests' files and output must not run as a page of this origin.
-        fields[.contentSecurityPolicy] = given[.contentSecurityPolicy] ?? "default-src 'none'; frame-ancestors 'none'"
-        fields[.cacheControl] = given[.cacheControl] ?? "no-store"
+        if let type {
+            (fields[.contentType], fields[.xContentTypeOptions]) = (type, "nosniff")
+            // Guests' files and output must not run as a page of this origin.
+            fields[.contentSecurityPolicy] =
+                given[.contentSecurityPolicy] ?? "default-src 'none'; frame-ancestors 'none'"
+            fields[.cacheControl] = given[.cacheControl] ?? "no-store"
+        }
         // The parser reads no further after a request for an upgrade.
-        if !content.isRead || headers[.upgrade] != nil || headers[.connection]?.lowercased() == "close" {
+        if !content.isRead || given[.connection] == "close" || headers[.upgrade] != nil
+            || headers[.connection]?.lowercased() == "close"
+        {
             fields[.connection] = "close"
             isLast.store(true, ordering: .releasing)
         }

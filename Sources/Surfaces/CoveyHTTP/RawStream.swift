@@ -18,13 +18,18 @@ package final class RawStream: @unchecked Sendable {
     private let opened = Mutex<EventLoopFuture<NIOLoopBound<ChannelHandlerContext>>?>(nil)
 
     /// Until ``open()``, the request can still be refused with an HTTP status.
-    package init(_ exchange: HTTPExchange, protocol name: String, type: String) {
-        let (stream, inbox) = AsyncStream<ByteBuffer>.makeStream()
-        (self.exchange, self.inbox, input) = (exchange, inbox, stream.makeAsyncIterator())
+    package convenience init(_ exchange: HTTPExchange, protocol name: String, type: String) {
         let status =
             exchange.headers[.upgrade] == nil
             ? "200 OK" : "101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: \(name)"
-        head = "HTTP/1.1 \(status)\r\nContent-Type: \(type)\r\n\r\n"
+        self.init(exchange, head: "HTTP/1.1 \(status)\r\nContent-Type: \(type)\r\n\r\n")
+    }
+
+    /// - Parameter head: The response, up to and including its empty line.
+    package init(_ exchange: HTTPExchange, head: String) {
+        let (stream, inbox) = AsyncStream<ByteBuffer>.makeStream()
+        (self.exchange, self.inbox, input) = (exchange, inbox, stream.makeAsyncIterator())
+        self.head = head
     }
 
     /// Sends the response's head, and gives the client a second to read it: some lose what arrives along with it.

@@ -27,8 +27,8 @@ package final class RequestContent: @unchecked Sendable {
     package var length: Int64? { headers[.transferEncoding] == nil ? Int64(headers[.contentLength] ?? "0") : nil }
 
     /// The next part of an upload; nil at its end.
-    package func next() async throws -> ByteBuffer? {
-        try await within(limits.idle, "the upload stalled for") { try await read() }
+    package func next(within limit: TimeAmount? = nil) async throws -> ByteBuffer? {
+        try await within(limit ?? limits.idle, "the upload stalled for") { try await read() }
     }
 
     /// The whole body, which must be JSON; empty if there is none.
@@ -38,7 +38,7 @@ package final class RequestContent: @unchecked Sendable {
         // The last is what `curl -d` sends. A page of another origin can send it too, but has no credential.
         guard
             [nil, "application/json", "application/merge-patch+json", "application/x-www-form-urlencoded"]
-                .contains(type), headers[.contentEncoding] == nil
+                .contains(type), headers[.contentEncoding] ?? "identity" == "identity"
         else {
             throw Problem(
                 .unsupportedMediaType, "the body must be uncompressed JSON",

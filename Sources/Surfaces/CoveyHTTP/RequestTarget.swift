@@ -19,7 +19,7 @@ package struct RequestTarget: Sendable {
 
     package subscript(name: String) -> String? { query.last { $0.name == name }?.value }
 
-    private static func decode(_ encoded: ArraySlice<UInt8>, isQuery: Bool) throws(Problem) -> String {
+    package static func decode(_ encoded: ArraySlice<UInt8>, isQuery: Bool) throws(Problem) -> String {
         var (rest, bytes) = (encoded, [UInt8]())
         while let byte = rest.popFirst() {
             guard byte == UInt8(ascii: "%") else {

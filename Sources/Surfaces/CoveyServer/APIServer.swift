@@ -119,9 +119,9 @@ package final class APIServer: Sendable {
 
     /// Serves front ends in this process while `body` runs.
     package func withInProcessAPI(_ body: (any InProcessAPI) async throws -> Void) async throws {
-        let api = FrontEndAPI()
+        let api = FrontEndAPI(access: context.access)
         async let _ = makeServer(api.local, callers: .peerCredentials).serve()
-        async let _ = makeServer(api.remote, callers: .remote(authenticator)).serve()
+        async let _ = makeServer(api.remote, callers: .remote(authenticator, acceptsDelegates: true)).serve()
         async let _ = makeServer(api.guest, callers: .fixed(.guest)).serve()
         for transport in [api.local, api.remote, api.guest] { await transport.waitUntilStarted() }
         try await body(api)
@@ -189,8 +189,12 @@ package final class APIServer: Sendable {
                 context, transport: transport, monitoring: context.settings.remote.http == nil ? nil : monitoring)
             async let _ = server.serve()
             await transport.waitUntilStarted()
-            try await HTTPListener(certificate: makeCertificate().current, limits: limits, respond: site.respond)
-                .serve(at: address, onListening: onListening)
+            try await withInProcessAPI { api in
+                let frontEnd = context.settings.httpFrontEnd?(api)
+                try await HTTPListener(certificate: makeCertificate().current, limits: limits) { exchange in
+                    if try await frontEnd?.serve(exchange) != true { try await site.respond(exchange) }
+                }.serve(at: address, onListening: onListening)
+            }
         }
     }
 

@@ -41,7 +41,8 @@ struct ServiceDeclaration: Sendable {
 package enum APIServices {
     static let all: [any APIService.Type] = [
         VirtualMachineService.self, AuthService.self, CatalogService.self, ClusterService.self, ConsoleService.self,
-        EventService.self, ImageService.self, KernelService.self, MonitoringService.self, NetworkService.self,
+        EventService.self, FileService.self, ImageService.self, KernelService.self, MonitoringService.self,
+        NetworkService.self,
         NodeService.self, OperationService.self, PoolService.self, RegistryService.self, RoleService.self,
         ShellService.self, SnapshotService.self, StreamService.self, SystemService.self, TaskService.self,
         TenantService.self, TokenService.self, VolumeService.self,

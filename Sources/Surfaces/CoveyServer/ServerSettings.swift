@@ -1,3 +1,5 @@
+package import CoveyAPI
+package import CoveyHTTP
 package import CoveyModel
 
 /// What a server is told by its configuration.
@@ -24,6 +26,8 @@ package struct ServerSettings: Sendable {
     package var nodeTimeout: Duration
     /// How other computers are served.
     package var remote = RemoteAccess()
+    /// Makes the front end that shares the HTTP listener.
+    package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
     /// The largest request.
     package var largestMessage: ByteCount
 

@@ -32,7 +32,7 @@ extension TestHost {
         }
     }
 
-    private func start(copying source: String) async throws {
+    func start(copying source: String) async throws {
         let script = """
             cp -a "$1/state" "$1/images" "$2/"
             cp -al "$1/kernels" "$2/"

@@ -10,7 +10,9 @@ struct DebianImage {
     let options: DebianOptions
     let pool: BlockingPool
 
-    private static let packages = ["systemd-sysv", "dbus", "iproute2", "procps"]
+    private var packages: [String] {
+        (options.development ? [] : ["systemd-sysv", "dbus"]) + ["iproute2", "procps"] + options.packages
+    }
     private static let hooks = "/usr/share/mmdebstrap/hooks/maybe-merged-usr"
     private static let limit = Duration.seconds(1200)
     private static let size = ByteCount.gibibytes(2)
@@ -59,6 +61,7 @@ struct DebianImage {
         let content = try await pool.run { cancellation in
             try settle(RootTree(folder: root))
             try putKeys(RootTree(folder: root))
+            if options.development { try prepareForDevelopment(RootTree(folder: root)) }
             return try Ext4Builder.measure(root, cancellation)
         }
         progress("image", nil, nil, nil)
@@ -69,6 +72,10 @@ struct DebianImage {
             target, from: root, size: size, inodes: max(131_072, content.inodes * 2), options: ["-J", "size=16"],
             pool: pool)
         try await pool.run { _ in try removeTree(root) }
+        if options.development {
+            return ImageConfiguration(
+                command: ["/bin/bash"], environment: ["PATH": DebianImage.path, "LANG": "C.UTF-8"])
+        }
         return ImageConfiguration(
             command: ["/bin/bash"], environment: ["PATH": DebianImage.path], initPath: "/sbin/init",
             initSystem: .systemd)
@@ -93,12 +100,15 @@ struct DebianImage {
         var options =
             [
                 "--verbose", "--mode=root", "--format=directory", "--variant=minbase",
-                "--include=\((DebianImage.packages + self.options.packages).joined(separator: ","))",
+                "--include=\(packages.joined(separator: ","))",
                 // Saves perl, which only the usrmerge package wants.
                 "--hook-dir=\(DebianImage.hooks)",
                 // The host's file system is not what a crash must not hurt: the image is made whole or not at all.
                 "--dpkgopt=force-unsafe-io", "--aptopt=Acquire::Languages \"none\"",
             ] + excluded.map { "--dpkgopt=path-exclude=\($0)" } + ["--dpkgopt=path-include=/usr/share/doc/*/copyright"]
+        if self.options.development {
+            options.append(#"--customize-hook=chroot "$1" useradd -m -s /bin/bash -G sudo \#(BuiltInImage.user)"#)
+        }
         if try await !DebianArchive.isConfiguredOnHost(pool) {
             options.append("--keyring=\(try DebianArchive.keyring())")
         }
@@ -147,5 +157,12 @@ struct DebianImage {
         for name in try listFolder("\(tree.folder)/var/log") where name.hasSuffix(".log") {
             try removeFile("\(tree.folder)/var/log/\(name)")
         }
+    }
+
+    private func prepareForDevelopment(_ tree: RootTree) throws {
+        try tree.write(
+            "etc/sudoers.d/covey", "Defaults !fqdn\n\(BuiltInImage.user) ALL=(ALL:ALL) NOPASSWD: ALL\n", mode: 0o440)
+        // The VM is the isolated environment, so pip needs no other.
+        try tree.write("etc/pip.conf", "[global]\nbreak-system-packages = true\n")
     }
 }

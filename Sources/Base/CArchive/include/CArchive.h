@@ -8,6 +8,7 @@
 
 #include <stddef.h>
 #include <stdint.h>
+#include <zlib.h>
 
 struct archive;
 struct archive_entry;
@@ -30,8 +31,5 @@ struct archive_entry *archive_entry_new(void);
 void archive_entry_free(struct archive_entry *);
 void archive_entry_set_filetype(struct archive_entry *, unsigned int);
 void archive_entry_set_pathname(struct archive_entry *, const char *);
-
-// zlib.
-unsigned long crc32_z(unsigned long crc, const unsigned char *bytes, size_t size);
 
 #endif

@@ -10,3 +10,7 @@ typedef struct {
 
 // The web console's files. The last entry has no name.
 extern const covey_text_file *const covey_console_files;
+
+// The Python programs of the code interpreter.
+extern const char *const covey_interpreter_server;
+extern const char *const covey_interpreter_kernel;

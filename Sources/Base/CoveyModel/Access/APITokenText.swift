@@ -32,4 +32,14 @@ package struct APITokenText: Hashable, Sendable {
 
     /// The whole token, with its secret.
     package var text: String { Self.prefix + [id, secret, caHash].joined(separator: ".") }
+
+    /// The same token in the form that E2B's clients require.
+    package var e2bKey: String { "e2b_" + id + secret + caHash }
+
+    /// Reads either form.
+    package init(e2bKey key: String) throws(CoveyError) {
+        let digits = key.dropFirst(4)
+        let parts = [digits.prefix(16), digits.dropFirst(16).prefix(40), digits.dropFirst(56)]
+        try self.init(key.hasPrefix("e2b_") ? Self.prefix + parts.joined(separator: ".") : key)
+    }
 }

@@ -15,7 +15,9 @@ package enum ImageName {
     /// `app:latest` for `app`, and the reverse. `busybox` and `debian` are not Docker Hub's images, and have none.
     package static func synonym(of name: String) -> String? {
         let bare = name.hasSuffix(":latest") ? String(name.dropLast(":latest".count)) : name
-        guard let parsed = reference(bare), parsed.tag == nil, parsed.digest == nil else { return nil }
+        guard bare != builtIn, !isDebian(bare), let parsed = try? ImageReference(bare), parsed.tag == nil,
+            parsed.digest == nil
+        else { return nil }
         return bare == name ? "\(name):latest" : bare
     }
 
@@ -24,7 +26,7 @@ package enum ImageName {
 
     /// What a registry is asked for; nil for an image that is built here, and for a name that is no reference.
     package static func reference(_ name: String) -> ImageReference? {
-        name == builtIn || isDebian(name) ? nil : try? ImageReference(name)
+        BuiltInImage(rawValue: name) != nil || isDebian(name) ? nil : try? ImageReference(name)
     }
 
     /// The error of a pull, for a caller who asked for a VM. If the registry is down, the image counts as missing.

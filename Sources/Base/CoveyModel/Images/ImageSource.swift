@@ -6,6 +6,8 @@ package struct DebianOptions: Hashable, Codable, Sendable {
     package var mirror: String?
     /// Lines of root's `authorized_keys`.
     package var sshKeys: [String]
+    /// Whether it has ``BuiltInImage/user`` and no systemd.
+    @FalseWhenAbsent package var development = false
 
     /// Makes options.
     package init(packages: [String] = [], mirror: String? = nil, sshKeys: [String] = []) {

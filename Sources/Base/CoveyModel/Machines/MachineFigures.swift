@@ -17,6 +17,8 @@ package struct MachineFigures: Hashable, Codable, Sendable {
     package var guestMemoryTotal: UInt64?
     /// Bytes of it that the guest could not give to a program; nil where the guest does not answer.
     package var guestMemoryUsed: UInt64?
+    /// Nil if the guest did not respond.
+    package var guest: GuestSample?
     /// Bytes read from its disks.
     package var diskReadBytes: UInt64
     /// Bytes written to its disks.

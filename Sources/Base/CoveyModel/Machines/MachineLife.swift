@@ -92,3 +92,18 @@ extension MachineSpec {
         return min(stopTimeout, .milliseconds(hold.graceMilliseconds))
     }
 }
+
+/// What happens to a VM when its time to live ends.
+package enum ExpiryAction: String, Codable, Sendable, CaseIterable { case delete, suspend, stop }
+
+extension MachineSpec {
+    /// Whether the end of its time to live deletes it.
+    package var isDeletedAtExpiry: Bool { onExpiry ?? .delete == .delete }
+
+    /// Requests what ``onExpiry`` says.
+    package mutating func expire() {
+        if isDeletedAtExpiry { deleting = true } else { expiresAt = nil }
+        if wanted != .stopped, onExpiry == .suspend { (suspends, forceStop, startsCold) = (true, false, false) }
+        wanted = .stopped
+    }
+}

@@ -10,6 +10,8 @@ package struct MachineLifeChange: Hashable, Sendable {
     package var startAtBoot: Bool?
     /// What happens when its host goes down.
     package var onHostShutdown: HostShutdownAction?
+    /// What happens when its time to live ends.
+    package var onExpiry: ExpiryAction?
     /// How it fails over.
     package var availability = AvailabilityChange()
 
@@ -49,6 +51,7 @@ package struct MachineLifeChange: Hashable, Sendable {
         }
         if let startAtBoot { spec.startAtBoot = startAtBoot }
         if let onHostShutdown { spec.onHostShutdown = onHostShutdown }
+        if let onExpiry { spec.onExpiry = onExpiry }
         availability.apply(to: &spec)
         if !availability.isEmpty { try spec.checkAvailability() }
     }
@@ -63,6 +66,7 @@ extension MachineLifeChange: CustomStringConvertible {
         if let idleStop { parts.append("idle stop \(idleStop)") }
         if let startAtBoot { parts.append("start at boot \(startAtBoot)") }
         if let onHostShutdown { parts.append("on host shutdown \(onHostShutdown.rawValue)") }
+        if let onExpiry { parts.append("on expiry \(onExpiry.rawValue)") }
         if !availability.isEmpty { parts.append("availability \(availability)") }
         return parts.joined(separator: ", ")
     }

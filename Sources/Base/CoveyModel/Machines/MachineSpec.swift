@@ -86,6 +86,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var startAtBoot: Bool
     /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
     package var onHostShutdown: HostShutdownAction?
+    /// What happens when its time to live ends; nil deletes it.
+    package var onExpiry: ExpiryAction?
     /// Set while its host shuts down.
     package var hold: HostHold?
     /// Additional authorized SSH public keys, one line each.
@@ -248,6 +250,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var startAtBoot = false
     /// The action at host shutdown; nil is ``HostShutdownAction/stop``.
     package var onHostShutdown: HostShutdownAction?
+    /// What happens when its time to live ends; nil deletes it.
+    package var onExpiry: ExpiryAction?
     /// Where it may run.
     package var placement = Placement()
     /// CPU time that the VMM may use; nil is no limit.
@@ -310,7 +314,7 @@ extension MachineSpec {
         (claimsAtStart, forksVolumes) = (request.claimsAtStart, request.forksVolumes)
         health = request.health
         startAtBoot = request.startAtBoot
-        onHostShutdown = request.onHostShutdown
+        (onHostShutdown, onExpiry) = (request.onHostShutdown, request.onExpiry)
         networks = request.networks ?? []
         description = request.description.flatMap { $0.isEmpty ? nil : $0 }
         runtime = request.runtime?.unlessDefault

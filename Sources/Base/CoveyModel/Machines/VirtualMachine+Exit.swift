@@ -52,6 +52,7 @@ extension VirtualMachine {
 extension MachineSpec {
     /// The command that the VM ends with: its own, or else that of an image without an init.
     package func mainProgram(in image: ImageConfiguration) -> Program? {
+        if runtime?.noCommand == true { return program }
         let usesImage = (task == nil || origin != nil) && image.initPath == nil && !image.mainArguments.isEmpty
         return program ?? (usesImage ? Program(arguments: image.mainArguments) : nil)
     }

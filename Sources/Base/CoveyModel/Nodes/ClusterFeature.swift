@@ -13,6 +13,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case failoverOptions = "failover-options"
     /// The VM options that containers need, and pushing images.
     case containers
+    /// Expiry actions, options of execs and forks, and the built-in Debian images.
+    case sandboxes
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

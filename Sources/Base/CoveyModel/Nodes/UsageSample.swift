@@ -14,6 +14,8 @@ package struct UsageSample: Hashable, Codable, Sendable {
     package var receivedBytes: UInt64 = 0
     /// Sent by a VM's interfaces.
     package var sentBytes: UInt64 = 0
+    /// Nil if the guest did not respond.
+    package var guest: GuestSample?
 
     /// A sample of nothing.
     package init(at: Timestamp) { self.at = at }
@@ -24,4 +26,15 @@ package struct UsageSample: Hashable, Codable, Sendable {
         guard wall > 0, cpuNanoseconds >= earlier.cpuNanoseconds else { return nil }
         return Double(cpuNanoseconds - earlier.cpuNanoseconds) / 1e6 / Double(wall)
     }
+}
+
+/// Bytes of memory and of the root file system, as a guest reports them.
+package struct GuestSample: Hashable, Codable, Sendable {
+    package var memoryTotal: Int64 = 0
+    package var memoryUsed: Int64 = 0
+    package var memoryCached: Int64 = 0
+    package var diskTotal: Int64 = 0
+    package var diskUsed: Int64 = 0
+
+    package init() {}
 }

@@ -41,7 +41,7 @@ package struct ExecExit: Hashable, Codable, Sendable {
 /// What a program in a guest sends to its caller.
 package enum ExecOutput: Hashable, Sendable {
     /// The program runs under this exec id.
-    case started(String)
+    case started(String, pid: Int32? = nil)
     /// The next bytes of standard output; all output of a program with a terminal.
     case stdout([UInt8])
     /// The next bytes of standard error.
@@ -73,6 +73,10 @@ package struct ExecRecord: Hashable, Codable, Sendable {
     package var user: String?
     /// Whether it has a terminal.
     package var terminal: Bool
+    /// The process id in the guest. This and the following are known while it runs.
+    package var pid: Int32?
+    package var workingDirectory: String?
+    package var standardInput: Bool?
 
     /// Makes a record.
     package init(
@@ -171,5 +175,19 @@ package struct DaemonVersion: Hashable, Codable, Sendable {
         self.commit = commit
         self.instance = instance
         self.root = root
+    }
+}
+
+/// How an exec is run.
+package struct ExecOptions: Hashable, Sendable {
+    /// After this time the guest kills its process group.
+    package var timeout: Duration?
+    /// Whether the output of a detached exec is streamed to its caller.
+    package var follows: Bool
+    /// Whether it gets `USER` and `LOGNAME`, and starts in the user's home directory instead of `/`.
+    package var isLogin: Bool
+
+    package init(timeout: Duration? = nil, follows: Bool = false, isLogin: Bool = false) {
+        (self.timeout, self.follows, self.isLogin) = (timeout, follows, isLogin)
     }
 }

@@ -66,6 +66,8 @@ package enum MachineStream: Hashable, Sendable {
     case dial(GuestEndpoint)
     /// The next connection that a process in the VM makes to a listener of the guest agent.
     case accept(GuestEndpoint)
+    /// The agent's file server. With the paths that it is to use, the VM may be stopped.
+    case files(paths: [String]?)
 }
 
 /// What comes from a machine through a stream.

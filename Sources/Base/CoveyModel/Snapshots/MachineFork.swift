@@ -13,6 +13,8 @@ package struct ForkRequest: Hashable, Codable, Sendable {
     package var names: [String]
     /// Whether the template is to be kept as the snapshot that has its id.
     @FalseWhenAbsent package var isSnapshot: Bool
+    /// The time to live of each copy.
+    package var ttlMilliseconds: Int64?
 
     /// Asks for copies.
     package init(template: TemplateID, names: [String]) {

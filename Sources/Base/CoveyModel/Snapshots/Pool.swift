@@ -83,6 +83,9 @@ package struct PoolClaim: Hashable, Sendable {
     package var egress: EgressPolicy?
     /// See ``MachineSpec/commandExec``.
     package var commandExec: String?
+    /// Added to the snapshot's annotations.
+    package var annotations: [String: String] = [:]
+    package var onExpiry: ExpiryAction?
 
     /// A claim that changes nothing else.
     package init(removeWhenStopped: Bool = false) { self.removeWhenStopped = removeWhenStopped }
@@ -92,6 +95,8 @@ package struct PoolClaim: Hashable, Sendable {
         (spec.removeWhenStopped, spec.commandExec) = (removeWhenStopped, commandExec)
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
+        spec.onExpiry = onExpiry
+        if !annotations.isEmpty { spec.annotations = annotations.merging(spec.annotations ?? [:]) { new, _ in new } }
     }
 }
 

@@ -139,4 +139,6 @@ extension VirtualMachine {
 extension Snapshot {
     /// The label of a replica on another node, with the original's id.
     package static let replicaLabel = "covey.replica-of"
+    /// A snapshot that has this label, with the id of its VM, is deleted with that VM unless a pool or task uses it.
+    package static let ownerLabel = "covey.owner"
 }

@@ -1,13 +1,19 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
+internal import Glibc
 
 /// What this machine uses. Source: proc_meminfo(5), proc_loadavg(5).
 enum MachineUsage {
     /// Reads it. Errors: ``ErrorCode/failure`` where the kernel does not say it.
     static func read() throws(CoveyError) -> GuestUsage {
         do throws(SystemError) {
-            let usage = parse(memory: try readText("/proc/meminfo"), load: try readText("/proc/loadavg"))
+            var usage = parse(memory: try readText("/proc/meminfo"), load: try readText("/proc/loadavg"))
+            var disk = statvfs()
+            if statvfs("/", &disk) == 0 {
+                usage?.diskTotal = Int64(clamping: disk.f_blocks &* disk.f_frsize)
+                usage?.diskUsed = Int64(clamping: (disk.f_blocks &- disk.f_bfree) &* disk.f_frsize)
+            }
             if let usage { return usage }
         } catch {
             throw error.coveyError
@@ -18,7 +24,7 @@ enum MachineUsage {
     /// Reads the two files' text; nil where they say nothing.
     static func parse(memory: String, load: String) -> GuestUsage? {
         var amounts: [Substring: Int64] = [:]
-        for line in memory.split(separator: "\n") {
+        for line in memory[...].parts(10).prefix(5) {
             let parts = line.split(whereSeparator: { $0 == " " || $0 == ":" })
             guard parts.count >= 2, let amount = Int64(parts[1]) else { continue }
             // The kernel says kB and means KiB.
@@ -27,6 +33,8 @@ enum MachineUsage {
         guard let total = amounts["MemTotal"], let available = amounts["MemAvailable"],
             let load = load.split(separator: " ").first.flatMap({ Double($0) })
         else { return nil }
-        return GuestUsage(memory: ByteCount(total), available: ByteCount(available), load: load)
+        var usage = GuestUsage(memory: ByteCount(total), available: ByteCount(available), load: load)
+        usage.cached = amounts["Cached"]
+        return usage
     }
 }

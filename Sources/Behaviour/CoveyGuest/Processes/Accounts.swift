@@ -8,6 +8,15 @@ struct Identity: Equatable {
     var groups: [UInt32]
     var home: String
     var name: String
+
+    /// The path without `.`, `..` and repeated slashes. A relative one, and `~`, start in the home directory.
+    func absolute(_ path: String) -> String {
+        var parts = path[...].parts(47)
+        if path.utf8.first != 47 { parts = home[...].parts(47) + parts.dropFirst(parts.first == "~" ? 1 : 0) }
+        var kept: [Substring] = []
+        for part in parts where part != "." { if part == ".." { _ = kept.popLast() } else { kept.append(part) } }
+        return "/" + kept.joined(separator: "/")
+    }
 }
 
 /// The accounts of the root file system, read anew for each program: `/etc/passwd` and `/etc/group`.
@@ -28,6 +37,11 @@ struct Accounts {
             do throws(SystemError) { return try readText(path) } catch { return "" }
         }
         return Accounts(passwd: text("/etc/passwd"), group: text("/etc/group"))
+    }
+
+    /// The name of a user or group, or else its number.
+    func name(of id: UInt32, isGroup: Bool) -> String {
+        (isGroup ? groups : users).first { UInt32($0[2]) == id }.map { String($0[0]) } ?? "\(id)"
     }
 
     /// Whom `name`, `uid`, `name:group` or `uid:gid` means; nil is root. Nil where a name is not known.

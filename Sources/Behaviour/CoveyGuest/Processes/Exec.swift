@@ -42,6 +42,7 @@ final class Exec {
     private var wasSignalled = false
     /// Runs while a host is expected to attach.
     private var hostTimer: EventLoop.Timer?
+    private var deadline: EventLoop.Timer?
     /// Whether what comes is dropped.
     private var isDropping = false
 
@@ -94,6 +95,7 @@ final class Exec {
         if let pidfd {
             watch(pidfd, .readable) { [weak self] _ in self?.reap() }
         }
+        deadline = request.timeout.map { loop.after($0) { [weak self] in try? self?.signal(SIGKILL) } }
         awaitHost()
         resumeOutputs()
     }
@@ -104,12 +106,6 @@ final class Exec {
     var kept: [GuestOutput: UInt64] { rings.mapValues(\.base) }
     /// Input may be sent up to this offset.
     var inputCredit: UInt64 { inputTaken - UInt64(inputQueue.count - inputSent) + Exec.inputWindow }
-
-    /// What it is listed as.
-    var information: GuestExecInfo {
-        GuestExecInfo(
-            id: request.id, pid: pid, exit: exit, written: written, kept: kept, inputTaken: inputTaken)
-    }
 
     // MARK: output
 
@@ -461,7 +457,7 @@ final class Exec {
     /// Lets go of every descriptor.
     func close() {
         for output in GuestOutput.allCases { closeOutput(output) }
-        if let hostTimer { loop.cancel(hostTimer) }
+        for case let timer? in [hostTimer, deadline] { loop.cancel(timer) }
         closeInputDescriptor()
         if let pidfd {
             loop.remove(pidfd)

@@ -77,6 +77,12 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }
     if environment["HOME"] == nil { environment["HOME"] = identity.home }
+    var directory =
+        program.workingDirectory ?? defaults.folder ?? (request.isLogin && fileExists(identity.home) ? "~" : "/")
+    if request.isLogin {
+        environment.merge(["USER": identity.name, "LOGNAME": identity.name]) { own, _ in own }
+        directory = identity.absolute(directory)
+    }
     if environment["HOSTNAME"] == nil { environment["HOSTNAME"] = currentHostname() }
     if environment["TERM"] == nil && program.terminal { environment["TERM"] = "xterm" }
     let candidates =
@@ -91,7 +97,7 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     let spawn = Spawn(
         candidates: candidates, arguments: program.arguments,
         environment: environment.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" },
-        directory: program.workingDirectory ?? defaults.folder ?? "/", identity: identity,
+        directory: directory, identity: identity,
         descriptors: descriptors.theirs, controlsTerminal: program.terminal, resetsOOMScore: defaults.resetsOOMScore,
         limits: defaults.limits, namespace: defaults.main?.namespace)
     do throws(LaunchFailure) {

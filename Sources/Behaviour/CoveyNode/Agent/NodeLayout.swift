@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveySystem
 
 /// Where a node keeps what. Everything of a run carries the machine's id and the run generation.
 package struct NodeLayout: Hashable, Sendable {
@@ -61,7 +62,18 @@ package struct NodeLayout: Hashable, Sendable {
     /// The serial console.
     package func console(_ id: MachineID) -> String { "\(logs(id))/console.log" }
     /// What a program wrote, as a ``Journal``.
-    package func journal(_ id: MachineID, exec: String) -> String { "\(logs(id))/exec-\(exec)" }
+    ///
+    /// Clients and guests choose the ids of execs. A slash is stored as a space, which no request id has.
+    package func journal(_ id: MachineID, exec: String) -> String {
+        "\(logs(id))/exec-" + String(decoding: exec.utf8.map { $0 == 47 || $0 == 0 ? 32 : $0 }, as: UTF8.self)
+    }
+    /// The execs that have a journal. Blocks.
+    func recordedExecs(_ id: MachineID) throws -> [String] {
+        guard fileExists(logs(id)) else { return [] }
+        return try listFolder(logs(id)).filter { $0.hasPrefix("exec-") }.map {
+            String($0.dropFirst(5)).replacing(" ", with: "/")
+        }
+    }
     /// Where a journal goes whose machine is gone while somebody still reads it.
     func leftJournal() -> String { "\(machines)/\(NodeLayout.leftPrefix)\(UInt64.random(in: .min ... .max))" }
     /// How the names of such journals begin.

@@ -43,6 +43,7 @@ struct Deletion {
         let owned = [machine.status.forking, machine.status.suspended?.template, machine.pendingFork?.template]
         for case let template? in owned { try await templates.remove(template) }
         if let request = machine.pendingFork, request.isSnapshot { try await snapshots.abandon(request.template) }
+        if machine.spec.fork != nil { try await deleteOwnedSnapshots() }
         try await layers.collect()
         try vm.faults.reach("delete.folder")
         try await vm.store.remove(result: result)
@@ -54,5 +55,17 @@ struct Deletion {
         }
         try vm.faults.reach("delete.removed")
         try await operations.finishAfterDeletion()
+    }
+
+    private func deleteOwnedSnapshots() async throws {
+        let records = vm.store.snapshots
+        for snapshot in try await records.list(labels: [Snapshot.ownerLabel: "\(vm.id)"]).items
+        where !snapshot.spec.deleting {
+            do {
+                try await records.checkUnused(snapshot)
+                _ = try await records.requestRemoval(
+                    snapshot.metadata.id, node: vm.node.id, requestID: "owner-\(snapshot.metadata.id)")
+            } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { continue }
+        }
     }
 }

@@ -1,3 +1,4 @@
+internal import CoveyGuestProtocol
 package import CoveyModel
 internal import CoveyNetwork
 internal import CoveySystem
@@ -31,7 +32,7 @@ package final class UsageHistory: Sendable {
     }
 
     func record() async throws {
-        let (host, machines) = (try await hostSample(), try await machineSamples())
+        let (host, machines) = (try await hostSample(), try await machineSamples(asksGuests: true))
         let known = Set(agent.allWorkers.map(\.vm.id))
         let oldest = host.at.advanced(by: .zero - Self.interval * Self.capacity)
         samples.withLock { samples in
@@ -51,7 +52,7 @@ package final class UsageHistory: Sendable {
     }
 
     /// A sample of each running VM. One whose VMM does not respond is left out.
-    package func machineSamples() async throws -> [MachineID: UsageSample] {
+    package func machineSamples(asksGuests: Bool = false) async throws -> [MachineID: UsageSample] {
         let runs = agent.allWorkers.compactMap { worker in worker.vm.run.map { (id: worker.vm.id, run: $0) } }
         guard !runs.isEmpty else { return [:] }
         let (traffic, clock) = (try await agent.networks.figures(), agent.node.clock)
@@ -72,6 +73,13 @@ package final class UsageHistory: Sendable {
                     (sample.receivedBytes, sample.sentBytes) = (
                         traffic[id]?.receivedBytes ?? 0, traffic[id]?.sentBytes ?? 0
                     )
+                    if asksGuests, !run.state.isPaused, !run.state.isSaving, let session = run.servingSession,
+                        session.hello.abilities.contains(.sandboxes)
+                    {
+                        sample.guest = try? await withDeadline(.seconds(2), "sampling a guest") {
+                            try await session.usage().sample
+                        }
+                    }
                     return (id, sample)
                 }
             }

@@ -1,5 +1,5 @@
 package import CoveyGuestProtocol
-internal import CoveyModel
+package import CoveyModel
 internal import CoveySystem
 internal import Synchronization
 
@@ -17,6 +17,8 @@ package final class ExecChannel: Sendable {
         var exit: Int32?
         var failure: CoveyError?
         var begun = false
+        var pid: Int32?
+        var hasExitedItself = false
         var isLost = false
         var isFlushing = false
         /// The end of the journal, and how far each attached follower has read, as sums of both streams' offsets.
@@ -61,7 +63,7 @@ package final class ExecChannel: Sendable {
                 id, from: [.standardOutput: UInt64(offsets.output), .standardError: UInt64(offsets.error)])
         }
         state.withLock { state in
-            state.stream = stream
+            (state.stream, state.pid) = (stream, stream.pid)
             state.begun = true
             state.isFlushing = false
             state.recorded = offsets.output + offsets.error
@@ -96,7 +98,8 @@ package final class ExecChannel: Sendable {
                 try await append(.lost(Int64(count)), offset: ends[which] ?? 0)
             case .ended(let exit):
                 switch exit {
-                case .exited, .signalled: break
+                case .exited: state.withLock { $0.hasExitedItself = true }
+                case .signalled: break
                 case .notStarted(_, let message), .outOfMemory(_, let message):
                     try await append(.error(Array("covey: \(message)\n".utf8)), offset: ends[.standardError] ?? 0)
                 }
@@ -151,7 +154,15 @@ package final class ExecChannel: Sendable {
     }
 
     /// Notes that the guest has started the process, so that the end of its run gives it an exit code.
-    func markBegun() { state.withLock { $0.begun = true } }
+    func markBegun(pid: Int32? = nil) { state.withLock { ($0.begun, $0.pid) = (true, pid ?? $0.pid) } }
+
+    /// The process id in the guest, if it is known.
+    package var pid: Int32? { state.withLock { $0.pid } }
+
+    /// The journal keeps only a code. One above 128 stands for a signal, unless the guest has said otherwise.
+    package func exit(_ code: Int32) -> ExecExit {
+        ExecExit(code: code, signal: code > 128 && !state.withLock { $0.hasExitedItself } ? code - 128 : nil)
+    }
 
     /// Whether it was ever attached to.
     package var hasBegun: Bool { state.withLock { $0.begun } }

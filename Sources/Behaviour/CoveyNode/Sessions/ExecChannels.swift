@@ -36,6 +36,17 @@ package final class ExecChannels: Sendable {
         }
     }
 
+    /// Records what an exec runs, and returns the ids of all the VM's recorded execs.
+    @discardableResult
+    func describe(_ machine: MachineID, _ exec: String, as program: Program) async throws -> [String] {
+        let subject = Journal.Subject(
+            arguments: program.arguments, startedAt: clock.now(), user: program.user, terminal: program.terminal)
+        return try await pool.run { [layout] in
+            try Journal(folder: layout.journal(machine, exec: exec)).describe(subject)
+            return try layout.recordedExecs(machine)
+        }
+    }
+
     /// Keeps an exec's journal from being pruned while `body` runs.
     func holding<T>(_ machine: MachineID, _ exec: String, _ body: () async throws -> T) async rethrows -> T {
         let key = Key(machine: machine, exec: exec)
@@ -67,10 +78,7 @@ package final class ExecChannels: Sendable {
         let open = channels(machine)
         let known = Set(open.map(\.id)).union([mainExecID, ExecChannels.previousRun])
         let recorded = try await pool.run { [layout] in
-            let logs = layout.logs(machine)
-            guard fileExists(logs) else { return [String]() }
-            let execs = try listFolder(logs).filter { $0.hasPrefix("exec-") }.map { String($0.dropFirst(5)) }
-            return try execs.filter { exec in
+            try layout.recordedExecs(machine).filter { exec in
                 try !known.contains(exec) && Journal(folder: layout.journal(machine, exec: exec)).ending() == nil
             }
         }

@@ -48,7 +48,7 @@ struct MachineAccess: Sendable {
         _ exec: String, _ session: any GuestSession, _ stream: (any GuestExecStream)?, generation: Int64
     ) async throws -> ExecChannel {
         let channel = channels.channel(vm.id, exec)
-        channel.markBegun()
+        channel.markBegun(pid: stream?.pid)
         if let run = vm.run, run.generation == generation {
             // A later session may have adopted the exec already.
             if run.recorder(of: exec) == nil { run.record(channel, session, stream: stream) }
@@ -111,6 +111,7 @@ struct MachineAccess: Sendable {
             let usage = try await withDeadline(.seconds(2), "reading the guest's stats") {
                 try await session.usage()
             }
+            figures.guest = usage.sample
             figures.guestMemoryTotal = UInt64(clamping: usage.memory.bytes)
             figures.guestMemoryUsed = UInt64(clamping: usage.memory.bytes - usage.available.bytes)
         } catch {

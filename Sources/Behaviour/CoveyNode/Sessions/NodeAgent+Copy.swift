@@ -6,7 +6,7 @@ internal import CoveySystem
 extension NodeAgent {
     /// Runs `body` with a session that reaches a VM's files: its own guest's if it runs, a ``CopyGuest``'s if it is
     /// stopped. Waits while the VM starts or stops.
-    func withFileSession(_ worker: MachineAccess, path: String, _ body: (any GuestSession) async throws -> Void)
+    func withFileSession(_ worker: MachineAccess, paths: [String], _ body: (any GuestSession) async throws -> Void)
         async throws
     {
         let changes = worker.vm.slot.changes.subscribe()
@@ -17,7 +17,7 @@ extension NodeAgent {
             let machine = try await repositories.machines.get(worker.vm.id)
             // A start waits for the guest, so the second half of a copy within one VM must not wait for the start.
             if try machine.allowsCopyGuest() || copyGuests.isActive(worker.vm.id) {
-                try machine.checkIsOnDisk(path)
+                for path in paths { try machine.checkIsOnDisk(path) }
                 if try await copyGuests.withSession(of: worker.vm.id, body) { return }
             }
             try await withDeadline(max(end - .now, .zero), "waiting for vm \(machine.metadata.name) to start or stop") {

@@ -23,16 +23,10 @@ extension NodeAgent {
         let (session, generation) = try await worker.session(within: .seconds(60))
         // A repeat of the same request finds its program recorded already.
         if let channel = channels.channels(machine).first(where: { $0.id == request.id }) { return channel }
-        let journal = Journal(folder: node.layout.journal(machine, exec: request.id))
-        let program = request.program
-        let subject = Journal.Subject(
-            arguments: program.arguments, startedAt: node.clock.now(), user: program.user, terminal: program.terminal)
-        let logs = node.layout.logs(machine)
-        let recorded = try await node.pool.run {
-            try journal.describe(subject)
-            return try listFolder(logs)
+        if request.timeout != nil || request.isLogin, !session.hello.abilities.contains(.sandboxes) {
+            throw CoveyError.agentTooOld(to: "run a command with a timeout or as a login")
         }
-        try await channels.prune(recorded.filter { $0.hasPrefix("exec-") }.map { String($0.dropFirst(5)) }, of: machine)
+        try await channels.prune(channels.describe(machine, request.id, as: request.program), of: machine)
         var request = request
         request.program.environment.merge(worker.vm.run?.environment ?? [:]) { own, _ in own }
         let stream: any GuestExecStream
@@ -70,6 +64,10 @@ extension NodeAgent {
                 }
                 record.running = info.exit == nil
                 record.exitCode = info.exit?.code
+                record.pid = record.running ? info.pid : nil
+                (record.workingDirectory, record.standardInput) = (
+                    info.program?.workingDirectory, info.program?.standardInput
+                )
                 records[info.id] = record
             }
         } catch let error as CoveyError where error.code == .conflict {
@@ -85,10 +83,8 @@ extension NodeAgent {
     private func recordedExecs(_ machine: VirtualMachine, open: Bool = false) async throws -> [String: ExecRecord] {
         let (layout, id) = (node.layout, machine.metadata.id)
         return try await node.pool.run {
-            guard fileExists(layout.logs(id)) else { return [:] }
             var records: [String: ExecRecord] = [:]
-            for name in try listFolder(layout.logs(id)) where name.hasPrefix("exec-") {
-                let exec = String(name.dropFirst("exec-".count))
+            for exec in try layout.recordedExecs(id) {
                 let record = try ExecRecord(exec, machine, Journal(folder: layout.journal(id, exec: exec)))
                 if open || record.exitCode != nil { records[exec] = record }
             }

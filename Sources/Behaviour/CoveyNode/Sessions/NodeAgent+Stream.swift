@@ -21,9 +21,10 @@ extension NodeAgent {
             try await self.stream(in: session, machine, purpose, input: input, output: output)
         }
         switch purpose {
-        case .pack(let wish): try await withFileSession(worker, path: wish.path, body)
-        case .unpack(let wish): try await withFileSession(worker, path: wish.path, body)
-        case .dial, .accept: try await body(try await worker.session(within: .seconds(60)).session)
+        case .pack(let wish): try await withFileSession(worker, paths: [wish.path], body)
+        case .unpack(let wish): try await withFileSession(worker, paths: [wish.path], body)
+        case .files(let paths?): try await withFileSession(worker, paths: paths, body)
+        case .dial, .accept, .files: try await body(try await worker.session(within: .seconds(60)).session)
         }
     }
 
@@ -97,7 +98,7 @@ extension NodeAgent {
 extension MachineStream {
     fileprivate var isConnection: Bool {
         switch self {
-        case .pack, .unpack: false
+        case .pack, .unpack, .files: false
         case .dial, .accept: true
         }
     }
@@ -108,6 +109,7 @@ extension MachineStream {
         case .pack, .unpack: .copy
         case .accept: .containers
         case .dial: .dial
+        case .files: .sandboxes
         }
     }
 
@@ -124,6 +126,7 @@ extension MachineStream {
             return .copy(arguments: task.arguments, user: wish.user)
         case .dial(let endpoint): return .dial(endpoint)
         case .accept(let endpoint): return .accept(endpoint)
+        case .files: return .files
         }
     }
 

@@ -93,4 +93,15 @@ package struct AccessState: Sendable {
         }
         .sorted { ($0.tenant ?? "", $0.subject) < ($1.tenant ?? "", $1.subject) }
     }
+
+    /// The token with this id, unless it is a client certificate.
+    package func token(id: String) -> APIToken? { records[id].flatMap { $0.digest == nil ? nil : $0.token } }
+
+    /// An HMAC whose key is the digest of a token's secret.
+    package func signature(of text: String, by tokenID: String) -> String? {
+        records[tokenID]?.digest.map {
+            HMAC<SHA256>.authenticationCode(for: Array(text.utf8), using: SymmetricKey(data: Array($0.utf8)))
+                .hexadecimal
+        }
+    }
 }

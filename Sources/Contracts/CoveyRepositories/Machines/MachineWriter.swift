@@ -110,7 +110,8 @@ package struct MachineWriter: Sendable {
         let key = name.utf8.count < 64 ? name : RecordCoding.digest([Array(name.utf8)])
         return try await Machines(core).create(
             try Tenant(source.metadata.tenant), name: name, labels: source.metadata.copiedLabels,
-            spec: spec, node: node, requestID: "fork-\(request.template)-\(key)")
+            spec: spec, node: node, ttl: request.ttlMilliseconds.map { .milliseconds($0) },
+            requestID: "fork-\(request.template)-\(key)")
     }
 
     /// Finishes and removes the node's record of a run; idempotent.

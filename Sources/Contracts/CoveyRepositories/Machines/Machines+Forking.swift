@@ -15,12 +15,12 @@ extension Machines {
     ///   ``ErrorCode/invalid`` for names that are too long; ``ErrorCode/exhausted`` where the node has no room for so many
     ///   machines, or a network too few addresses.
     package func fork(
-        _ id: MachineID, _ names: ForkNames, drivers: [DriverName], requestID: String
+        _ id: MachineID, _ names: ForkNames, drivers: [DriverName], ttl: Duration? = nil, requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation?) {
         try Request.check(requestID)
         let kind = OperationKind.forkMachine
-        let digest = RecordCoding.digest(
-            [kind.rawValue, id.description, "\(names.count)", names.wished ?? ""].map { Array($0.utf8) })
+        let parts = [kind.rawValue, id.description, "\(names.count)", names.wished ?? "", ttl?.text]
+        let digest = RecordCoding.digest(parts.compactMap(\.self).map { Array($0.utf8) })
         let template = core.ids.next(ForkTemplate.self)
         return try await core.settle("forking vm \(id)") {
             guard let tenant = try await table.owner(id) else { throw CoveyError.notFound("vm", id.description) }
@@ -35,6 +35,7 @@ extension Machines {
             let chosen = try names.names(of: source, taken: taken)
             try await checkRoom(for: chosen.count, like: loaded)
             loaded.record.spec.fork = ForkRequest(template: template, names: chosen)
+            loaded.record.spec.fork?.ttlMilliseconds = ttl?.wholeMilliseconds
             var draft = Draft()
             try table.change(&loaded, &draft)
             draft.expect(loaded.statusEntry)

@@ -183,7 +183,8 @@ extension PoolClaim {
             labels.map { "label \($0)=\($1)" } + environment.map { "env \($0)=\($1)" }
             + [ttl.map { "ttl \($0.wholeMilliseconds)" }, egress.map { "egress \($0)" }].compactMap(\.self)
         let command = commandExec.map { ["command \($0)"] } ?? []
-        return ["\(removeWhenStopped)"] + options.sorted() + command
+        let more = annotations.map { "annotation \($0)=\($1)" } + (onExpiry.map { ["on expiry \($0.rawValue)"] } ?? [])
+        return ["\(removeWhenStopped)"] + options.sorted() + command + more.sorted()
     }
 }
 

@@ -65,7 +65,7 @@ struct ProgramRelay: Sendable {
             switch end {
             case .left: session.end(undoing: true)
             // A program that a signal ended, perhaps with its machine, had no time to tidy up.
-            case .program(let exit): session.end(undoing: exit?.signal != nil)
+            case .program(let exit): session.end(undoing: exit?.code ?? 0 > 128)
             case .gaveUp: session.end(undoing: false)
             }
             return end

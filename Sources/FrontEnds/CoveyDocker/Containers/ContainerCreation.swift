@@ -1,6 +1,7 @@
 internal import CoveyAPI
 internal import CoveyBuild
 internal import CoveyClient
+internal import CoveyHTTP
 internal import CoveyModel
 internal import CoveySystem
 internal import HTTPTypes

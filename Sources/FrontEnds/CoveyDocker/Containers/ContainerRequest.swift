@@ -1,4 +1,5 @@
 internal import CoveyBuild
+internal import CoveyHTTP
 internal import CoveyModel
 
 /// Translates the body of a create into a VM's request, without I/O.

@@ -1,3 +1,4 @@
+internal import CoveyHTTP
 internal import CoveyModel
 
 /// Sorts the fields of `HostConfig` into those that are followed, those that get a warning, and those that are refused.

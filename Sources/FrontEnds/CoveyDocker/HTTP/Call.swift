@@ -71,7 +71,7 @@ struct Call: Sendable {
     /// Runs work that reports its progress in lines. After the first line, an error is a line too.
     func withProgress(_ work: () async throws -> Void) async throws {
         do { try await work() } catch  where exchange.hasBegun {
-            try await emit(.fields(["error": error.dockerMessage, "errorDetail": ["message": error.dockerMessage]]))
+            try await emit(.fields(["error": error.oneLine, "errorDetail": ["message": error.oneLine]]))
         }
         try await exchange.endStream()
     }

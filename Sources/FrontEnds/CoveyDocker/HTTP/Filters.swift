@@ -1,3 +1,4 @@
+internal import CoveyHTTP
 internal import CoveyModel
 internal import Glibc
 

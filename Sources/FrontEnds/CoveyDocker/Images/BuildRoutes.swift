@@ -88,7 +88,7 @@ enum BuildRoutes {
             }
         } catch  where !Task.isCancelled {
             call.server.logger.warning("build failed", metadata: ["error": "\(error)"])
-            try await stream.write(BuildKitTap.goAway(error.dockerMessage))
+            try await stream.write(BuildKitTap.goAway(error.oneLine))
         }
     }
 

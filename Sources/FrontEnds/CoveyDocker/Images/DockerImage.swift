@@ -1,5 +1,6 @@
 internal import CoveyBuild
 internal import CoveyClient
+internal import CoveyHTTP
 internal import CoveyModel
 internal import Crypto
 internal import HTTPTypes

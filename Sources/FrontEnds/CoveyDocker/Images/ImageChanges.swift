@@ -1,4 +1,5 @@
 internal import CoveyBuild
+internal import CoveyHTTP
 internal import CoveyModel
 
 /// The `--change` option of a commit or an import. Each sets one value; quotes and variables are left to Dockerfiles.

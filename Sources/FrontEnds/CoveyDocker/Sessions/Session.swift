@@ -47,7 +47,7 @@ struct Session: Sendable {
                 }
             }
         } catch  where call.exchange.hasBegun {
-            try await write(.stderr(Array("\(error.dockerMessage)\r\n".utf8)))
+            try await write(.stderr(Array("\(error.oneLine)\r\n".utf8)))
         }
     }
 

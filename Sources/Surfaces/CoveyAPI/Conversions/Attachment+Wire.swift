@@ -119,6 +119,7 @@ extension Covey_V1_MachineFigures {
         if let template = model.template { self.template = template }
         if let bytes = model.templateBytes { templateBytes = bytes }
         if let total = model.guestMemoryTotal { guestMemoryTotal = total }
+        if let sample = model.guest { guest = .init(sample) }
         if let used = model.guestMemoryUsed { guestMemoryUsed = used }
         diskReadBytes = model.diskReadBytes
         diskWrittenBytes = model.diskWrittenBytes
@@ -143,6 +144,7 @@ extension MachineFigures {
         if message.hasTemplate { template = message.template }
         if message.hasTemplateBytes { templateBytes = message.templateBytes }
         if message.hasGuestMemoryTotal { guestMemoryTotal = message.guestMemoryTotal }
+        if message.hasGuest { guest = GuestSample(message.guest) }
         if message.hasGuestMemoryUsed { guestMemoryUsed = message.guestMemoryUsed }
         diskReadBytes = message.diskReadBytes
         diskWrittenBytes = message.diskWrittenBytes

@@ -54,7 +54,9 @@ extension Covey_V1_ExecResponse {
     package init(_ model: ExecOutput) {
         self.init()
         switch model {
-        case .started(let id): started = id
+        case .started(let id, let pid):
+            started = id
+            if let pid { self.pid = pid }
         case .stdout(let bytes): stdout = Data(bytes)
         case .stderr(let bytes): stderr = Data(bytes)
         case .caughtUp: caughtUp = true
@@ -71,7 +73,7 @@ extension ExecOutput {
     /// The value of a message. Errors: ``ErrorCode/invalid`` for an output that is not known.
     package init(_ message: Covey_V1_ExecResponse) throws(CoveyError) {
         switch message.response {
-        case .started(let id): self = .started(id)
+        case .started(let id): self = .started(id, pid: message.hasPid ? message.pid : nil)
         case .stdout(let data): self = .stdout([UInt8](data))
         case .stderr(let data): self = .stderr([UInt8](data))
         case .caughtUp: self = .caughtUp
@@ -93,6 +95,9 @@ extension Covey_V1_Exec {
         if let instant = model.startedAt { startedAt = Google_Protobuf_Timestamp(instant) }
         if let name = model.user { user = name }
         terminal = model.terminal
+        if let number = model.pid { pid = number }
+        if let path = model.workingDirectory { workingDirectory = path }
+        if let isOpen = model.standardInput { standardInput = isOpen }
     }
 }
 
@@ -104,6 +109,9 @@ extension ExecRecord {
             exitCode: message.hasExitCode ? message.exitCode : nil,
             startedAt: message.hasStartedAt ? try Timestamp(message.startedAt) : nil,
             user: message.hasUser ? message.user : nil, terminal: message.terminal)
+        if message.hasPid { pid = message.pid }
+        if message.hasWorkingDirectory { workingDirectory = message.workingDirectory }
+        if message.hasStandardInput { standardInput = message.standardInput }
     }
 }
 
@@ -122,5 +130,18 @@ extension LogChunk {
     package init(_ message: Covey_V1_LogsResponse) throws(CoveyError) {
         self.init(try LogStream(wire: message.stream, "stream"), [UInt8](message.data))
         if message.hasTime { time = try Timestamp(message.time) }
+    }
+}
+
+extension ExecOptions {
+    /// Reads a request. Errors: ``ErrorCode/invalid``.
+    package init(_ message: Covey_V1_ExecStart) throws(CoveyError) {
+        self.init(follows: message.follow, isLogin: message.login)
+        guard message.hasTimeout else { return }
+        let milliseconds = try message.timeout.milliseconds("timeout")
+        guard milliseconds > 0 else {
+            throw CoveyError(.invalid, "the timeout must be positive", remedy: "omit it for none")
+        }
+        timeout = .milliseconds(milliseconds)
     }
 }

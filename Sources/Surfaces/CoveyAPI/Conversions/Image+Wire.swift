@@ -14,6 +14,7 @@ extension Covey_V1_ImageSource {
                 message.packages = options.packages
                 if let mirror = options.mirror { message.mirror = mirror }
                 message.sshKeys = options.sshKeys
+                message.development = options.development
             }
         case .upload(let name, let token, let choices):
             upload = .with { message in
@@ -41,8 +42,9 @@ extension ImageSpec.Source {
         switch message.source {
         case .builtIn: self = .builtIn
         case .debian(let debian):
-            let options = DebianOptions(
+            var options = DebianOptions(
                 packages: debian.packages, mirror: debian.hasMirror ? debian.mirror : nil, sshKeys: debian.sshKeys)
+            options.development = debian.development
             self = .debian(suite: debian.suite, options: options == DebianOptions() ? nil : options)
         case .upload(let upload):
             self = .upload(name: upload.name, token: upload.token, choices: ImageChoices(upload.choices))

@@ -10,6 +10,16 @@ extension HealthAction: WireEnumeration {
     }
 }
 
+extension ExpiryAction: WireEnumeration {
+    package var wire: Covey_V1_ExpiryAction {
+        switch self {
+        case .delete: .delete
+        case .suspend: .suspend
+        case .stop: .stop
+        }
+    }
+}
+
 extension HostShutdownAction: WireEnumeration {
     package var wire: Covey_V1_HostShutdownAction {
         switch self {

@@ -63,6 +63,7 @@ extension Covey_V1_MachineSpec {
         suspends = model.suspends
         startsCold = model.startsCold
         onHostShutdown = model.onHostShutdown.wire
+        onExpiry = model.onExpiry.wire
         if let hold = model.hold {
             self.hold.boot = hold.boot
             self.hold.graceMilliseconds = hold.graceMilliseconds
@@ -125,6 +126,7 @@ extension MachineSpec {
         suspends = message.suspends
         startsCold = message.startsCold
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "spec.on_host_shutdown")
+        onExpiry = try ExpiryAction.optional(message.onExpiry, "spec.on_expiry")
         if message.hasHold {
             hold = HostHold(boot: message.hold.boot, grace: .milliseconds(message.hold.graceMilliseconds))
         }
@@ -183,6 +185,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         if let limit = model.cpuLimit { cpuLimitMillis = limit.millis }
         (claimsAtStart, forksVolumes, annotations) = (model.claimsAtStart, model.forksVolumes, model.annotations ?? [:])
         onHostShutdown = model.onHostShutdown.wire
+        onExpiry = model.onExpiry.wire
     }
 }
 
@@ -243,6 +246,7 @@ extension MachineRequest {
         if !message.annotations.isEmpty { annotations = message.annotations }
         (claimsAtStart, forksVolumes) = (message.claimsAtStart, message.forksVolumes)
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
+        onExpiry = try ExpiryAction.optional(message.onExpiry, "on_expiry")
     }
 }
 
@@ -303,6 +307,7 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         }
         if let startAtBoot = model.life.startAtBoot { self.startAtBoot = startAtBoot }
         onHostShutdown = model.life.onHostShutdown.wire
+        onExpiry = model.life.onExpiry.wire
         let availability = model.life.availability
         onPartition = availability.onPartition.wire
         if let interval = availability.replicate { replicate = .init(milliseconds: interval.wholeMilliseconds) }
@@ -360,6 +365,7 @@ extension MachineLifeChange {
         }
         if message.hasStartAtBoot { startAtBoot = message.startAtBoot }
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "on_host_shutdown")
+        onExpiry = try ExpiryAction.optional(message.onExpiry, "on_expiry")
         availability.onPartition = try PartitionPolicy.optional(message.onPartition, "on_partition")
         if message.hasReplicate {
             availability.replicate = .milliseconds(try message.replicate.milliseconds("replicate"))

@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import SwiftProtobuf
 
 extension Covey_V1_Pool {
     /// The message of a pool.
@@ -40,6 +41,7 @@ extension Covey_V1_TakeFromPoolRequest {
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
         if let exec = claim.commandExec { commandExec = exec }
+        (annotations, onExpiry) = (claim.annotations, claim.onExpiry.wire)
     }
 }
 
@@ -51,5 +53,24 @@ extension PoolClaim {
         if message.hasTtl { ttl = .milliseconds(try message.ttl.milliseconds("ttl")) }
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
         if message.hasCommandExec { commandExec = message.commandExec }
+        (annotations, onExpiry) = (message.annotations, try ExpiryAction.optional(message.onExpiry, "on_expiry"))
+    }
+}
+
+extension Covey_V1_RestoreSnapshotRequest {
+    /// The options of the new VM, which are those of a pool's.
+    package var claim: Covey_V1_TakeFromPoolRequest {
+        get {
+            .with {
+                ($0.labels, $0.environment, $0.annotations, $0.onExpiry) = (labels, environment, annotations, onExpiry)
+                if hasTtl { $0.ttl = ttl }
+                if hasEgress { $0.egress = egress }
+            }
+        }
+        set(new) {
+            (labels, environment, annotations, onExpiry) = (new.labels, new.environment, new.annotations, new.onExpiry)
+            if new.hasTtl { ttl = new.ttl }
+            if new.hasEgress { egress = new.egress }
+        }
     }
 }

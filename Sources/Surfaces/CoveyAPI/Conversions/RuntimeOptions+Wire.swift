@@ -26,6 +26,7 @@ extension Covey_V1_RuntimeOptions {
         noInit = model.noInit
         extraHosts = model.extraHosts.map(\.description)
         readOnlyRoot = model.readOnlyRoot
+        noCommand = model.noCommand
         if let path = model.dockerSocket { dockerSocket = path }
     }
 }
@@ -46,6 +47,7 @@ extension RuntimeOptions {
             try ExtraHost(wire: text, "extra_hosts")
         }
         readOnlyRoot = message.readOnlyRoot
+        noCommand = message.noCommand
         if message.hasDockerSocket { dockerSocket = message.dockerSocket }
     }
 }

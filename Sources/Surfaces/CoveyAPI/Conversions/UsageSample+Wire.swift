@@ -12,6 +12,7 @@ extension Covey_V1_UsageHistory {
                 )
                 ($0.diskReadBytes, $0.diskWrittenBytes) = (sample.diskReadBytes, sample.diskWrittenBytes)
                 ($0.receivedBytes, $0.sentBytes) = (sample.receivedBytes, sample.sentBytes)
+                if let guest = sample.guest { $0.guest = .init(guest) }
             }
         }
     }
@@ -24,5 +25,22 @@ extension UsageSample {
         (cpuNanoseconds, memoryBytes) = (message.cpuNanoseconds, message.memoryBytes)
         (diskReadBytes, diskWrittenBytes) = (message.diskReadBytes, message.diskWrittenBytes)
         (receivedBytes, sentBytes) = (message.receivedBytes, message.sentBytes)
+        if message.hasGuest { guest = GuestSample(message.guest) }
+    }
+}
+
+extension Covey_V1_GuestSample {
+    init(_ model: GuestSample) {
+        self.init()
+        (memoryTotal, memoryUsed, memoryCached) = (model.memoryTotal, model.memoryUsed, model.memoryCached)
+        (diskTotal, diskUsed) = (model.diskTotal, model.diskUsed)
+    }
+}
+
+extension GuestSample {
+    init(_ message: Covey_V1_GuestSample) {
+        self.init()
+        (memoryTotal, memoryUsed, memoryCached) = (message.memoryTotal, message.memoryUsed, message.memoryCached)
+        (diskTotal, diskUsed) = (message.diskTotal, message.diskUsed)
     }
 }

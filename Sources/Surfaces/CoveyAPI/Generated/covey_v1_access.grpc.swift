@@ -142,6 +142,19 @@ package enum Covey_V1_Auth: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "OpenListener" metadata.
+        package enum OpenListener: Sendable {
+            /// Request type for "OpenListener".
+            package typealias Input = Covey_V1_OpenListenerRequest
+            /// Response type for "OpenListener".
+            package typealias Output = Covey_V1_OpenListenerResponse
+            /// Descriptor for "OpenListener".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Auth"),
+                method: "OpenListener",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Auth" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             WhoAmI.descriptor,
@@ -152,7 +165,8 @@ package enum Covey_V1_Auth: Sendable {
             ListPermissions.descriptor,
             CreateLoginURL.descriptor,
             GetCA.descriptor,
-            RotateCA.descriptor
+            RotateCA.descriptor,
+            OpenListener.descriptor
         ]
     }
 }
@@ -340,6 +354,24 @@ extension Covey_V1_Auth {
             request: GRPCCore.StreamingServerRequest<Covey_V1_RotateAPIAuthorityRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_APIAuthority>
+
+        /// Handle the "OpenListener" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_OpenListenerRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_OpenListenerResponse` messages.
+        func openListener(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_OpenListenerRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_OpenListenerResponse>
     }
 
     /// Service protocol for the "covey.v1.Auth" service.
@@ -511,6 +543,24 @@ extension Covey_V1_Auth {
             request: GRPCCore.ServerRequest<Covey_V1_RotateAPIAuthorityRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_APIAuthority>
+
+        /// Handle the "OpenListener" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_OpenListenerRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_OpenListenerResponse` message.
+        func openListener(
+            request: GRPCCore.ServerRequest<Covey_V1_OpenListenerRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_OpenListenerResponse>
     }
 
     /// Simple service protocol for the "covey.v1.Auth" service.
@@ -680,6 +730,24 @@ extension Covey_V1_Auth {
             request: Covey_V1_RotateAPIAuthorityRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_APIAuthority
+
+        /// Handle the "OpenListener" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_OpenListenerRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_OpenListenerResponse` to respond with.
+        func openListener(
+            request: Covey_V1_OpenListenerRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_OpenListenerResponse
     }
 }
 
@@ -786,6 +854,17 @@ extension Covey_V1_Auth.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Auth.Method.OpenListener.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_OpenListenerRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_OpenListenerResponse>(),
+            handler: { request, context in
+                try await self.openListener(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -885,6 +964,17 @@ extension Covey_V1_Auth.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_APIAuthority> {
         let response = try await self.rotateCA(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func openListener(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_OpenListenerRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_OpenListenerResponse> {
+        let response = try await self.openListener(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -1005,6 +1095,19 @@ extension Covey_V1_Auth.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_APIAuthority> {
         return GRPCCore.ServerResponse<Covey_V1_APIAuthority>(
             message: try await self.rotateCA(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func openListener(
+        request: GRPCCore.ServerRequest<Covey_V1_OpenListenerRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_OpenListenerResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_OpenListenerResponse>(
+            message: try await self.openListener(
                 request: request.message,
                 context: context
             ),
@@ -1227,6 +1330,29 @@ extension Covey_V1_Auth {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_APIAuthority>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_APIAuthority>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "OpenListener" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_OpenListenerRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_OpenListenerRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_OpenListenerResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func openListener<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_OpenListenerRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_OpenListenerRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_OpenListenerResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_OpenListenerResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1551,6 +1677,40 @@ extension Covey_V1_Auth {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "OpenListener" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_OpenListenerRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_OpenListenerRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_OpenListenerResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func openListener<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_OpenListenerRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_OpenListenerRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_OpenListenerResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_OpenListenerResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_Auth.Method.OpenListener.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -1813,6 +1973,35 @@ extension Covey_V1_Auth.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_RotateAPIAuthorityRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_APIAuthority>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "OpenListener" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_OpenListenerRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func openListener<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_OpenListenerRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_OpenListenerResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.openListener(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_OpenListenerRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_OpenListenerResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -2113,6 +2302,39 @@ extension Covey_V1_Auth.ClientProtocol {
             metadata: metadata
         )
         return try await self.rotateCA(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "OpenListener" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the URL of the node's HTTP listener. Without http.listen, a local caller opens it on loopback.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func openListener<Result>(
+        _ message: Covey_V1_OpenListenerRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_OpenListenerResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_OpenListenerRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.openListener(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -498,6 +498,27 @@ package nonisolated struct Covey_V1_AddressPolicy: Sendable {
   package init() {}
 }
 
+/// Bytes of memory and of the root file system, as a guest reports them.
+package nonisolated struct Covey_V1_GuestSample: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var memoryTotal: Int64 = 0
+
+  package var memoryUsed: Int64 = 0
+
+  package var memoryCached: Int64 = 0
+
+  package var diskTotal: Int64 = 0
+
+  package var diskUsed: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
@@ -763,6 +784,56 @@ nonisolated extension Covey_V1_AddressPolicy: SwiftProtobuf.Message, SwiftProtob
 
   package static func ==(lhs: Covey_V1_AddressPolicy, rhs: Covey_V1_AddressPolicy) -> Bool {
     if lhs.allowed != rhs.allowed {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_GuestSample: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GuestSample"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}memory_total\0\u{3}memory_used\0\u{3}memory_cached\0\u{3}disk_total\0\u{3}disk_used\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.memoryTotal) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.memoryUsed) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.memoryCached) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self.diskTotal) }()
+      case 5: try { try decoder.decodeSingularInt64Field(value: &self.diskUsed) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.memoryTotal != 0 {
+      try visitor.visitSingularInt64Field(value: self.memoryTotal, fieldNumber: 1)
+    }
+    if self.memoryUsed != 0 {
+      try visitor.visitSingularInt64Field(value: self.memoryUsed, fieldNumber: 2)
+    }
+    if self.memoryCached != 0 {
+      try visitor.visitSingularInt64Field(value: self.memoryCached, fieldNumber: 3)
+    }
+    if self.diskTotal != 0 {
+      try visitor.visitSingularInt64Field(value: self.diskTotal, fieldNumber: 4)
+    }
+    if self.diskUsed != 0 {
+      try visitor.visitSingularInt64Field(value: self.diskUsed, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_GuestSample, rhs: Covey_V1_GuestSample) -> Bool {
+    if lhs.memoryTotal != rhs.memoryTotal {return false}
+    if lhs.memoryUsed != rhs.memoryUsed {return false}
+    if lhs.memoryCached != rhs.memoryCached {return false}
+    if lhs.diskTotal != rhs.diskTotal {return false}
+    if lhs.diskUsed != rhs.diskUsed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

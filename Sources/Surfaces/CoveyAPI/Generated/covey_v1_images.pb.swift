@@ -223,6 +223,9 @@ package nonisolated struct Covey_V1_ImageSource: Sendable {
     /// Lines of root's authorized_keys.
     package var sshKeys: [String] = []
 
+    /// Adds the user `user` with sudo rights, and leaves out systemd.
+    package var development: Bool = false
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -1198,7 +1201,7 @@ nonisolated extension Covey_V1_ImageSource.BuiltIn: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_ImageSource.Debian: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Covey_V1_ImageSource.protoMessageName + ".Debian"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}suite\0\u{1}packages\0\u{1}mirror\0\u{3}ssh_keys\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}suite\0\u{1}packages\0\u{1}mirror\0\u{3}ssh_keys\0\u{1}development\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1210,6 +1213,7 @@ nonisolated extension Covey_V1_ImageSource.Debian: SwiftProtobuf.Message, SwiftP
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.packages) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self._mirror) }()
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.sshKeys) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.development) }()
       default: break
       }
     }
@@ -1232,6 +1236,9 @@ nonisolated extension Covey_V1_ImageSource.Debian: SwiftProtobuf.Message, SwiftP
     if !self.sshKeys.isEmpty {
       try visitor.visitRepeatedStringField(value: self.sshKeys, fieldNumber: 4)
     }
+    if self.development != false {
+      try visitor.visitSingularBoolField(value: self.development, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1240,6 +1247,7 @@ nonisolated extension Covey_V1_ImageSource.Debian: SwiftProtobuf.Message, SwiftP
     if lhs.packages != rhs.packages {return false}
     if lhs._mirror != rhs._mirror {return false}
     if lhs.sshKeys != rhs.sshKeys {return false}
+    if lhs.development != rhs.development {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -910,11 +910,21 @@ package nonisolated struct Covey_V1_UsageSample: Sendable {
 
   package var sentBytes: UInt64 = 0
 
+  package var guest: Covey_V1_GuestSample {
+    get {_guest ?? Covey_V1_GuestSample()}
+    set {_guest = newValue}
+  }
+  /// Returns true if `guest` has been explicitly set.
+  package var hasGuest: Bool {self._guest != nil}
+  /// Clears the value of `guest`. Subsequent reads from it will return its default value.
+  package mutating func clearGuest() {self._guest = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _guest: Covey_V1_GuestSample? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -2074,7 +2084,7 @@ nonisolated extension Covey_V1_UsageHistory: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Covey_V1_UsageSample: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UsageSample"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}at\0\u{3}cpu_nanoseconds\0\u{3}memory_bytes\0\u{3}disk_read_bytes\0\u{3}disk_written_bytes\0\u{3}received_bytes\0\u{3}sent_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}at\0\u{3}cpu_nanoseconds\0\u{3}memory_bytes\0\u{3}disk_read_bytes\0\u{3}disk_written_bytes\0\u{3}received_bytes\0\u{3}sent_bytes\0\u{1}guest\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2089,6 +2099,7 @@ nonisolated extension Covey_V1_UsageSample: SwiftProtobuf.Message, SwiftProtobuf
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.diskWrittenBytes) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.receivedBytes) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.sentBytes) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._guest) }()
       default: break
       }
     }
@@ -2120,6 +2131,9 @@ nonisolated extension Covey_V1_UsageSample: SwiftProtobuf.Message, SwiftProtobuf
     if self.sentBytes != 0 {
       try visitor.visitSingularUInt64Field(value: self.sentBytes, fieldNumber: 7)
     }
+    try { if let v = self._guest {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2131,6 +2145,7 @@ nonisolated extension Covey_V1_UsageSample: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.diskWrittenBytes != rhs.diskWrittenBytes {return false}
     if lhs.receivedBytes != rhs.receivedBytes {return false}
     if lhs.sentBytes != rhs.sentBytes {return false}
+    if lhs._guest != rhs._guest {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -298,6 +298,12 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// Clears the value of `commandExec`. Subsequent reads from it will return its default value.
   package mutating func clearCommandExec() {self._commandExec = nil}
 
+  /// Added to the snapshot's annotations.
+  package var annotations: Dictionary<String,String> = [:]
+
+  /// Default: delete.
+  package var onExpiry: Covey_V1_ExpiryAction = .unspecified
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -766,7 +772,7 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -784,6 +790,8 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
       case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
       case 10: try { try decoder.decodeSingularStringField(value: &self._commandExec) }()
+      case 11: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
+      case 12: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
       default: break
       }
     }
@@ -824,6 +832,12 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._commandExec {
       try visitor.visitSingularStringField(value: v, fieldNumber: 10)
     } }()
+    if !self.annotations.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.annotations, fieldNumber: 11)
+    }
+    if self.onExpiry != .unspecified {
+      try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -838,6 +852,8 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if lhs._ttl != rhs._ttl {return false}
     if lhs._egress != rhs._egress {return false}
     if lhs._commandExec != rhs._commandExec {return false}
+    if lhs.annotations != rhs.annotations {return false}
+    if lhs.onExpiry != rhs.onExpiry {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -96,6 +96,9 @@ package nonisolated struct Covey_V1_RuntimeOptions: Sendable {
   /// Clears the value of `dockerSocket`. Subsequent reads from it will return its default value.
   package mutating func clearDockerSocket() {self._dockerSocket = nil}
 
+  /// Leaves out the image's entrypoint and command, so that the VM runs until it is stopped.
+  package var noCommand: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -150,7 +153,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -169,6 +172,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       case 9: try { try decoder.decodeRepeatedStringField(value: &self.extraHosts) }()
       case 10: try { try decoder.decodeSingularBoolField(value: &self.readOnlyRoot) }()
       case 11: try { try decoder.decodeSingularStringField(value: &self._dockerSocket) }()
+      case 12: try { try decoder.decodeSingularBoolField(value: &self.noCommand) }()
       default: break
       }
     }
@@ -212,6 +216,9 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     try { if let v = self._dockerSocket {
       try visitor.visitSingularStringField(value: v, fieldNumber: 11)
     } }()
+    if self.noCommand != false {
+      try visitor.visitSingularBoolField(value: self.noCommand, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -227,6 +234,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     if lhs.extraHosts != rhs.extraHosts {return false}
     if lhs.readOnlyRoot != rhs.readOnlyRoot {return false}
     if lhs._dockerSocket != rhs._dockerSocket {return false}
+    if lhs.noCommand != rhs.noCommand {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

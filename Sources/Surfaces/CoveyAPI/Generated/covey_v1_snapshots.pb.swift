@@ -366,11 +366,40 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
   /// Boots from the snapshot's disk without restoring memory.
   package var cold: Bool = false
 
+  /// This and the following fields need `new_name`, and are as in TakeFromPoolRequest.
+  package var labels: Dictionary<String,String> = [:]
+
+  package var environment: Dictionary<String,String> = [:]
+
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
+  package var egress: String {
+    get {_egress ?? String()}
+    set {_egress = newValue}
+  }
+  /// Returns true if `egress` has been explicitly set.
+  package var hasEgress: Bool {self._egress != nil}
+  /// Clears the value of `egress`. Subsequent reads from it will return its default value.
+  package mutating func clearEgress() {self._egress = nil}
+
+  package var annotations: Dictionary<String,String> = [:]
+
+  package var onExpiry: Covey_V1_ExpiryAction = .unspecified
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _newName: String? = nil
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _egress: String? = nil
 }
 
 package nonisolated struct Covey_V1_ScheduleSnapshotsRequest: Sendable {
@@ -1100,7 +1129,7 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1113,6 +1142,12 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self._newName) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.cold) }()
+      case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
+      case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
+      case 10: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
+      case 11: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
       default: break
       }
     }
@@ -1138,6 +1173,24 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if self.cold != false {
       try visitor.visitSingularBoolField(value: self.cold, fieldNumber: 5)
     }
+    if !self.labels.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.labels, fieldNumber: 6)
+    }
+    if !self.environment.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.environment, fieldNumber: 7)
+    }
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    try { if let v = self._egress {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+    } }()
+    if !self.annotations.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.annotations, fieldNumber: 10)
+    }
+    if self.onExpiry != .unspecified {
+      try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1147,6 +1200,12 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if lhs.name != rhs.name {return false}
     if lhs._newName != rhs._newName {return false}
     if lhs.cold != rhs.cold {return false}
+    if lhs.labels != rhs.labels {return false}
+    if lhs.environment != rhs.environment {return false}
+    if lhs._ttl != rhs._ttl {return false}
+    if lhs._egress != rhs._egress {return false}
+    if lhs.annotations != rhs.annotations {return false}
+    if lhs.onExpiry != rhs.onExpiry {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -347,6 +347,19 @@ package enum Covey_V1_VirtualMachines: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "WriteExec" metadata.
+        package enum WriteExec: Sendable {
+            /// Request type for "WriteExec".
+            package typealias Input = Covey_V1_WriteExecRequest
+            /// Response type for "WriteExec".
+            package typealias Output = Covey_V1_WriteExecResponse
+            /// Descriptor for "WriteExec".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.VirtualMachines"),
+                method: "WriteExec",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.VirtualMachines" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Create.descriptor,
@@ -373,7 +386,8 @@ package enum Covey_V1_VirtualMachines: Sendable {
             Resume.descriptor,
             Suspend.descriptor,
             Migrate.descriptor,
-            Fork.descriptor
+            Fork.descriptor,
+            WriteExec.descriptor
         ]
     }
 }
@@ -853,6 +867,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ForkVirtualMachineRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation>
+
+        /// Handle the "WriteExec" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sends input to a running exec, without attaching to it.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_WriteExecRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_WriteExecResponse` messages.
+        func writeExec(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_WriteExecRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_WriteExecResponse>
     }
 
     /// Service protocol for the "covey.v1.VirtualMachines" service.
@@ -1316,6 +1348,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.ServerRequest<Covey_V1_ForkVirtualMachineRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>
+
+        /// Handle the "WriteExec" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sends input to a running exec, without attaching to it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WriteExecRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_WriteExecResponse` message.
+        func writeExec(
+            request: GRPCCore.ServerRequest<Covey_V1_WriteExecRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_WriteExecResponse>
     }
 
     /// Simple service protocol for the "covey.v1.VirtualMachines" service.
@@ -1781,6 +1831,24 @@ extension Covey_V1_VirtualMachines {
             request: Covey_V1_ForkVirtualMachineRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VirtualMachineMutation
+
+        /// Handle the "WriteExec" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sends input to a running exec, without attaching to it.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_WriteExecRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_WriteExecResponse` to respond with.
+        func writeExec(
+            request: Covey_V1_WriteExecRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_WriteExecResponse
     }
 }
 
@@ -2063,6 +2131,17 @@ extension Covey_V1_VirtualMachines.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_VirtualMachines.Method.WriteExec.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_WriteExecRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_WriteExecResponse>(),
+            handler: { request, context in
+                try await self.writeExec(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -2316,6 +2395,17 @@ extension Covey_V1_VirtualMachines.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VirtualMachineMutation> {
         let response = try await self.fork(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func writeExec(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_WriteExecRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_WriteExecResponse> {
+        let response = try await self.writeExec(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2660,6 +2750,19 @@ extension Covey_V1_VirtualMachines.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation> {
         return GRPCCore.ServerResponse<Covey_V1_VirtualMachineMutation>(
             message: try await self.fork(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func writeExec(
+        request: GRPCCore.ServerRequest<Covey_V1_WriteExecRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_WriteExecResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_WriteExecResponse>(
+            message: try await self.writeExec(
                 request: request.message,
                 context: context
             ),
@@ -3254,6 +3357,29 @@ extension Covey_V1_VirtualMachines {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VirtualMachineMutation>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VirtualMachineMutation>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "WriteExec" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sends input to a running exec, without attaching to it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WriteExecRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_WriteExecRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_WriteExecResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func writeExec<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_WriteExecRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_WriteExecRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_WriteExecResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WriteExecResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -4118,6 +4244,40 @@ extension Covey_V1_VirtualMachines {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "WriteExec" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sends input to a running exec, without attaching to it.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_WriteExecRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_WriteExecRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_WriteExecResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func writeExec<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_WriteExecRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_WriteExecRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_WriteExecResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WriteExecResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_VirtualMachines.Method.WriteExec.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -4836,6 +4996,35 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ForkVirtualMachineRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VirtualMachineMutation>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "WriteExec" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sends input to a running exec, without attaching to it.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_WriteExecRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func writeExec<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_WriteExecRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WriteExecResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.writeExec(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_WriteExecRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_WriteExecResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -5658,6 +5847,39 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             metadata: metadata
         )
         return try await self.fork(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "WriteExec" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sends input to a running exec, without attaching to it.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func writeExec<Result>(
+        _ message: Covey_V1_WriteExecRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_WriteExecResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_WriteExecRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.writeExec(
             request: request,
             options: options,
             onResponse: handleResponse

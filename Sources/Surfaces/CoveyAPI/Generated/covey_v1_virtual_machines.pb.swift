@@ -491,6 +491,51 @@ package nonisolated enum Covey_V1_TransportProtocol: SwiftProtobuf.Enum, Swift.C
 
 }
 
+/// What happens to a VM when its time to live ends.
+package nonisolated enum Covey_V1_ExpiryAction: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+  case delete // = 1
+
+  /// After this and after a stop, the VM has no time to live.
+  case suspend // = 2
+  case stop // = 3
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .delete
+    case 2: self = .suspend
+    case 3: self = .stop
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .delete: return 1
+    case .suspend: return 2
+    case .stop: return 3
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Covey_V1_ExpiryAction] = [
+    .unspecified,
+    .delete,
+    .suspend,
+    .stop,
+  ]
+
+}
+
 /// A check that the guest agent runs periodically. Unset fields have defaults.
 package nonisolated struct Covey_V1_Probe: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
@@ -1293,6 +1338,12 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
     set {_uniqueStorage()._unclaimedVolumes = newValue}
   }
 
+  /// Default: delete.
+  package var onExpiry: Covey_V1_ExpiryAction {
+    get {_storage._onExpiry}
+    set {_uniqueStorage()._onExpiry = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1351,9 +1402,21 @@ package nonisolated struct Covey_V1_MachineFork: Sendable {
   /// Keeps the template as a snapshot with the same ID.
   package var isSnapshot: Bool = false
 
+  /// The time to live of each fork.
+  package var ttlMilliseconds: Int64 {
+    get {_ttlMilliseconds ?? 0}
+    set {_ttlMilliseconds = newValue}
+  }
+  /// Returns true if `ttlMilliseconds` has been explicitly set.
+  package var hasTtlMilliseconds: Bool {self._ttlMilliseconds != nil}
+  /// Clears the value of `ttlMilliseconds`. Subsequent reads from it will return its default value.
+  package mutating func clearTtlMilliseconds() {self._ttlMilliseconds = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _ttlMilliseconds: Int64? = nil
 }
 
 /// The result of a fork request.
@@ -2501,6 +2564,12 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._publishAll = newValue}
   }
 
+  /// Default: delete.
+  package var onExpiry: Covey_V1_ExpiryAction {
+    get {_storage._onExpiry}
+    set {_uniqueStorage()._onExpiry = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2839,12 +2908,23 @@ package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
   /// Clears the value of `newName`. Subsequent reads from it will return its default value.
   package mutating func clearNewName() {self._newName = nil}
 
+  /// The time to live of each fork. Default: none.
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _count: Int64? = nil
   fileprivate var _newName: String? = nil
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
 }
 
 package nonisolated struct Covey_V1_StopVirtualMachineRequest: Sendable {
@@ -2994,12 +3074,29 @@ package nonisolated struct Covey_V1_ExecStart: Sendable {
   /// Clears the value of `size`. Subsequent reads from it will return its default value.
   package mutating func clearSize() {self._size = nil}
 
+  /// The guest kills the command's process group after this time, which does not pass while the VM is paused or suspended.
+  package var timeout: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_timeout ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_timeout = newValue}
+  }
+  /// Returns true if `timeout` has been explicitly set.
+  package var hasTimeout: Bool {self._timeout != nil}
+  /// Clears the value of `timeout`. Subsequent reads from it will return its default value.
+  package mutating func clearTimeout() {self._timeout = nil}
+
+  /// With `detach`: streams the output, and lets the command run on if the call ends first.
+  package var follow: Bool = false
+
+  /// Sets USER and LOGNAME. The default directory, and the base of a relative one, is the user's home instead of /.
+  package var login: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _program: Covey_V1_Program? = nil
   fileprivate var _size: Covey_V1_TerminalSize? = nil
+  fileprivate var _timeout: SwiftProtobuf.Google_Protobuf_Duration? = nil
 }
 
 /// Input for a running process.
@@ -3262,6 +3359,16 @@ package nonisolated struct Covey_V1_ExecResponse: Sendable {
     set {response = .caughtUp(newValue)}
   }
 
+  /// With `started`: the process ID in the guest, unless the command could not be run.
+  package var pid: Int32 {
+    get {_pid ?? 0}
+    set {_pid = newValue}
+  }
+  /// Returns true if `pid` has been explicitly set.
+  package var hasPid: Bool {self._pid != nil}
+  /// Clears the value of `pid`. Subsequent reads from it will return its default value.
+  package mutating func clearPid() {self._pid = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Response: Equatable, Sendable {
@@ -3276,6 +3383,8 @@ package nonisolated struct Covey_V1_ExecResponse: Sendable {
   }
 
   package init() {}
+
+  fileprivate var _pid: Int32? = nil
 }
 
 package nonisolated struct Covey_V1_ListExecsRequest: Sendable {
@@ -3334,6 +3443,34 @@ package nonisolated struct Covey_V1_Exec: Sendable {
 
   package var terminal: Bool = false
 
+  /// The process ID in the guest. This and the following fields are set while it runs.
+  package var pid: Int32 {
+    get {_pid ?? 0}
+    set {_pid = newValue}
+  }
+  /// Returns true if `pid` has been explicitly set.
+  package var hasPid: Bool {self._pid != nil}
+  /// Clears the value of `pid`. Subsequent reads from it will return its default value.
+  package mutating func clearPid() {self._pid = nil}
+
+  package var workingDirectory: String {
+    get {_workingDirectory ?? String()}
+    set {_workingDirectory = newValue}
+  }
+  /// Returns true if `workingDirectory` has been explicitly set.
+  package var hasWorkingDirectory: Bool {self._workingDirectory != nil}
+  /// Clears the value of `workingDirectory`. Subsequent reads from it will return its default value.
+  package mutating func clearWorkingDirectory() {self._workingDirectory = nil}
+
+  package var standardInput: Bool {
+    get {_standardInput ?? false}
+    set {_standardInput = newValue}
+  }
+  /// Returns true if `standardInput` has been explicitly set.
+  package var hasStandardInput: Bool {self._standardInput != nil}
+  /// Clears the value of `standardInput`. Subsequent reads from it will return its default value.
+  package mutating func clearStandardInput() {self._standardInput = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -3341,6 +3478,9 @@ package nonisolated struct Covey_V1_Exec: Sendable {
   fileprivate var _exitCode: Int32? = nil
   fileprivate var _startedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
   fileprivate var _user: String? = nil
+  fileprivate var _pid: Int32? = nil
+  fileprivate var _workingDirectory: String? = nil
+  fileprivate var _standardInput: Bool? = nil
 }
 
 package nonisolated struct Covey_V1_SignalExecRequest: Sendable {
@@ -3782,6 +3922,11 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `maxReplicaAge`. Subsequent reads from it will return its default value.
   package mutating func clearMaxReplicaAge() {_uniqueStorage()._maxReplicaAge = nil}
 
+  package var onExpiry: Covey_V1_ExpiryAction {
+    get {_storage._onExpiry}
+    set {_uniqueStorage()._onExpiry = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4056,6 +4201,15 @@ package nonisolated struct Covey_V1_MachineFigures: @unchecked Sendable {
   /// Clears the value of `templateBytes`. Subsequent reads from it will return its default value.
   package mutating func clearTemplateBytes() {_uniqueStorage()._templateBytes = nil}
 
+  package var guest: Covey_V1_GuestSample {
+    get {_storage._guest ?? Covey_V1_GuestSample()}
+    set {_uniqueStorage()._guest = newValue}
+  }
+  /// Returns true if `guest` has been explicitly set.
+  package var hasGuest: Bool {_storage._guest != nil}
+  /// Clears the value of `guest`. Subsequent reads from it will return its default value.
+  package mutating func clearGuest() {_uniqueStorage()._guest = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4101,6 +4255,45 @@ package nonisolated struct Covey_V1_CloneVirtualMachineRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Covey_V1_WriteExecRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  /// The VM's name or ID.
+  package var name: String = String()
+
+  /// The exec's ID.
+  package var exec: String = String()
+
+  package var input: Covey_V1_ExecInput {
+    get {_input ?? Covey_V1_ExecInput()}
+    set {_input = newValue}
+  }
+  /// Returns true if `input` has been explicitly set.
+  package var hasInput: Bool {self._input != nil}
+  /// Clears the value of `input`. Subsequent reads from it will return its default value.
+  package mutating func clearInput() {self._input = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _input: Covey_V1_ExecInput? = nil
+}
+
+package nonisolated struct Covey_V1_WriteExecResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
@@ -4139,6 +4332,10 @@ nonisolated extension Covey_V1_ChangeMoment: SwiftProtobuf._ProtoNameProviding {
 
 nonisolated extension Covey_V1_TransportProtocol: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0TRANSPORT_PROTOCOL_UNSPECIFIED\0\u{1}TRANSPORT_PROTOCOL_TCP\0\u{1}TRANSPORT_PROTOCOL_UDP\0")
+}
+
+nonisolated extension Covey_V1_ExpiryAction: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0EXPIRY_ACTION_UNSPECIFIED\0\u{1}EXPIRY_ACTION_DELETE\0\u{1}EXPIRY_ACTION_SUSPEND\0\u{1}EXPIRY_ACTION_STOP\0")
 }
 
 nonisolated extension Covey_V1_Probe: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
@@ -4661,7 +4858,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4723,6 +4920,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _annotations: Dictionary<String,String> = [:]
     var _unclaimedPorts: [String] = []
     var _unclaimedVolumes: [Covey_V1_VolumeMount] = []
+    var _onExpiry: Covey_V1_ExpiryAction = .unspecified
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -4792,6 +4990,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _annotations = source._annotations
       _unclaimedPorts = source._unclaimedPorts
       _unclaimedVolumes = source._unclaimedVolumes
+      _onExpiry = source._onExpiry
     }
   }
 
@@ -4869,6 +5068,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 533: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._annotations) }()
         case 534: try { try decoder.decodeRepeatedStringField(value: &_storage._unclaimedPorts) }()
         case 535: try { try decoder.decodeRepeatedMessageField(value: &_storage._unclaimedVolumes) }()
+        case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         default: break
         }
       }
@@ -5058,6 +5258,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       if !_storage._unclaimedVolumes.isEmpty {
         try visitor.visitRepeatedMessageField(value: _storage._unclaimedVolumes, fieldNumber: 535)
       }
+      if _storage._onExpiry != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5126,6 +5329,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._annotations != rhs_storage._annotations {return false}
         if _storage._unclaimedPorts != rhs_storage._unclaimedPorts {return false}
         if _storage._unclaimedVolumes != rhs_storage._unclaimedVolumes {return false}
+        if _storage._onExpiry != rhs_storage._onExpiry {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5212,7 +5416,7 @@ nonisolated extension Covey_V1_SnapshotSchedule: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineFork"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}template\0\u{1}names\0\u{3}is_snapshot\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}template\0\u{1}names\0\u{3}is_snapshot\0\u{3}ttl_milliseconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5223,12 +5427,17 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
       case 1: try { try decoder.decodeSingularStringField(value: &self.template) }()
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.names) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isSnapshot) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self._ttlMilliseconds) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.template.isEmpty {
       try visitor.visitSingularStringField(value: self.template, fieldNumber: 1)
     }
@@ -5238,6 +5447,9 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
     if self.isSnapshot != false {
       try visitor.visitSingularBoolField(value: self.isSnapshot, fieldNumber: 3)
     }
+    try { if let v = self._ttlMilliseconds {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5245,6 +5457,7 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.template != rhs.template {return false}
     if lhs.names != rhs.names {return false}
     if lhs.isSnapshot != rhs.isSnapshot {return false}
+    if lhs._ttlMilliseconds != rhs._ttlMilliseconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6221,7 +6434,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{4}\u{8}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{4}\u{8}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -6276,6 +6489,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _forksVolumes: Bool = false
     var _annotations: Dictionary<String,String> = [:]
     var _publishAll: Bool = false
+    var _onExpiry: Covey_V1_ExpiryAction = .unspecified
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6338,6 +6552,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _forksVolumes = source._forksVolumes
       _annotations = source._annotations
       _publishAll = source._publishAll
+      _onExpiry = source._onExpiry
     }
   }
 
@@ -6408,6 +6623,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 532: try { try decoder.decodeSingularBoolField(value: &_storage._forksVolumes) }()
         case 533: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._annotations) }()
         case 534: try { try decoder.decodeSingularBoolField(value: &_storage._publishAll) }()
+        case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         default: break
         }
       }
@@ -6576,6 +6792,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._publishAll != false {
         try visitor.visitSingularBoolField(value: _storage._publishAll, fieldNumber: 534)
       }
+      if _storage._onExpiry != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6637,6 +6856,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._forksVolumes != rhs_storage._forksVolumes {return false}
         if _storage._annotations != rhs_storage._annotations {return false}
         if _storage._publishAll != rhs_storage._publishAll {return false}
+        if _storage._onExpiry != rhs_storage._onExpiry {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -7266,7 +7486,7 @@ nonisolated extension Covey_V1_MigrateVirtualMachineResponse: SwiftProtobuf.Mess
 
 nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ForkVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}count\0\u{3}new_name\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}count\0\u{3}new_name\0\u{1}ttl\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7279,6 +7499,7 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self._count) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self._newName) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
       default: break
       }
     }
@@ -7304,6 +7525,9 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
     try { if let v = self._newName {
       try visitor.visitSingularStringField(value: v, fieldNumber: 5)
     } }()
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7313,6 +7537,7 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
     if lhs.name != rhs.name {return false}
     if lhs._count != rhs._count {return false}
     if lhs._newName != rhs._newName {return false}
+    if lhs._ttl != rhs._ttl {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7553,7 +7778,7 @@ nonisolated extension Covey_V1_TerminalSize: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Covey_V1_ExecStart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ExecStart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}program\0\u{1}detach\0\u{1}size\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}program\0\u{1}detach\0\u{1}size\0\u{1}timeout\0\u{1}follow\0\u{1}login\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7567,6 +7792,9 @@ nonisolated extension Covey_V1_ExecStart: SwiftProtobuf.Message, SwiftProtobuf._
       case 4: try { try decoder.decodeSingularMessageField(value: &self._program) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.detach) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._size) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._timeout) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.follow) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.login) }()
       default: break
       }
     }
@@ -7595,6 +7823,15 @@ nonisolated extension Covey_V1_ExecStart: SwiftProtobuf.Message, SwiftProtobuf._
     try { if let v = self._size {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    try { if let v = self._timeout {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
+    if self.follow != false {
+      try visitor.visitSingularBoolField(value: self.follow, fieldNumber: 8)
+    }
+    if self.login != false {
+      try visitor.visitSingularBoolField(value: self.login, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7605,6 +7842,9 @@ nonisolated extension Covey_V1_ExecStart: SwiftProtobuf.Message, SwiftProtobuf._
     if lhs._program != rhs._program {return false}
     if lhs.detach != rhs.detach {return false}
     if lhs._size != rhs._size {return false}
+    if lhs._timeout != rhs._timeout {return false}
+    if lhs.follow != rhs.follow {return false}
+    if lhs.login != rhs.login {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7935,7 +8175,7 @@ nonisolated extension Covey_V1_ExecExit: SwiftProtobuf.Message, SwiftProtobuf._M
 
 nonisolated extension Covey_V1_ExecResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ExecResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}started\0\u{1}stdout\0\u{1}stderr\0\u{1}exited\0\u{3}caught_up\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}started\0\u{1}stdout\0\u{1}stderr\0\u{1}exited\0\u{3}caught_up\0\u{1}pid\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7988,6 +8228,7 @@ nonisolated extension Covey_V1_ExecResponse: SwiftProtobuf.Message, SwiftProtobu
           self.response = .caughtUp(v)
         }
       }()
+      case 6: try { try decoder.decodeSingularInt32Field(value: &self._pid) }()
       default: break
       }
     }
@@ -8021,11 +8262,15 @@ nonisolated extension Covey_V1_ExecResponse: SwiftProtobuf.Message, SwiftProtobu
     }()
     case nil: break
     }
+    try { if let v = self._pid {
+      try visitor.visitSingularInt32Field(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ExecResponse, rhs: Covey_V1_ExecResponse) -> Bool {
     if lhs.response != rhs.response {return false}
+    if lhs._pid != rhs._pid {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8068,7 +8313,7 @@ nonisolated extension Covey_V1_ListExecsRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_Exec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Exec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}arguments\0\u{1}running\0\u{3}exit_code\0\u{3}started_at\0\u{1}user\0\u{1}terminal\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}arguments\0\u{1}running\0\u{3}exit_code\0\u{3}started_at\0\u{1}user\0\u{1}terminal\0\u{1}pid\0\u{3}working_directory\0\u{3}standard_input\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8083,6 +8328,9 @@ nonisolated extension Covey_V1_Exec: SwiftProtobuf.Message, SwiftProtobuf._Messa
       case 5: try { try decoder.decodeSingularMessageField(value: &self._startedAt) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self._user) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.terminal) }()
+      case 8: try { try decoder.decodeSingularInt32Field(value: &self._pid) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self._workingDirectory) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self._standardInput) }()
       default: break
       }
     }
@@ -8114,6 +8362,15 @@ nonisolated extension Covey_V1_Exec: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if self.terminal != false {
       try visitor.visitSingularBoolField(value: self.terminal, fieldNumber: 7)
     }
+    try { if let v = self._pid {
+      try visitor.visitSingularInt32Field(value: v, fieldNumber: 8)
+    } }()
+    try { if let v = self._workingDirectory {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+    } }()
+    try { if let v = self._standardInput {
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 10)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8125,6 +8382,9 @@ nonisolated extension Covey_V1_Exec: SwiftProtobuf.Message, SwiftProtobuf._Messa
     if lhs._startedAt != rhs._startedAt {return false}
     if lhs._user != rhs._user {return false}
     if lhs.terminal != rhs.terminal {return false}
+    if lhs._pid != rhs._pid {return false}
+    if lhs._workingDirectory != rhs._workingDirectory {return false}
+    if lhs._standardInput != rhs._standardInput {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8342,7 +8602,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -8379,6 +8639,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _onPartition: Covey_V1_PartitionPolicy = .unspecified
     var _replicate: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _onExpiry: Covey_V1_ExpiryAction = .unspecified
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8423,6 +8684,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _onPartition = source._onPartition
       _replicate = source._replicate
       _maxReplicaAge = source._maxReplicaAge
+      _onExpiry = source._onExpiry
     }
   }
 
@@ -8475,6 +8737,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 140: try { try decoder.decodeSingularEnumField(value: &_storage._onPartition) }()
         case 141: try { try decoder.decodeSingularMessageField(value: &_storage._replicate) }()
         case 142: try { try decoder.decodeSingularMessageField(value: &_storage._maxReplicaAge) }()
+        case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         default: break
         }
       }
@@ -8589,6 +8852,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       try { if let v = _storage._maxReplicaAge {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 142)
       } }()
+      if _storage._onExpiry != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -8632,6 +8898,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._onPartition != rhs_storage._onPartition {return false}
         if _storage._replicate != rhs_storage._replicate {return false}
         if _storage._maxReplicaAge != rhs_storage._maxReplicaAge {return false}
+        if _storage._onExpiry != rhs_storage._onExpiry {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -8906,7 +9173,7 @@ nonisolated extension Covey_V1_MachineUse: SwiftProtobuf.Message, SwiftProtobuf.
 
 nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineFigures"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}at\0\u{3}cpu_nanoseconds\0\u{3}memory_bytes\0\u{3}guest_memory_total\0\u{3}guest_memory_used\0\u{3}disk_read_bytes\0\u{3}disk_written_bytes\0\u{3}disk_reads\0\u{3}disk_writes\0\u{3}received_bytes\0\u{3}received_packets\0\u{3}sent_bytes\0\u{3}sent_packets\0\u{3}denied_packets\0\u{3}forged_packets\0\u{4}{\u{4}shared_memory_bytes\0\u{2}\u{a}template\0\u{3}template_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}at\0\u{3}cpu_nanoseconds\0\u{3}memory_bytes\0\u{3}guest_memory_total\0\u{3}guest_memory_used\0\u{3}disk_read_bytes\0\u{3}disk_written_bytes\0\u{3}disk_reads\0\u{3}disk_writes\0\u{3}received_bytes\0\u{3}received_packets\0\u{3}sent_bytes\0\u{3}sent_packets\0\u{3}denied_packets\0\u{3}forged_packets\0\u{4}{\u{4}shared_memory_bytes\0\u{2}\u{a}template\0\u{3}template_bytes\0\u{2}\u{9}guest\0")
 
   fileprivate class _StorageClass {
     var _at: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
@@ -8927,6 +9194,7 @@ nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProto
     var _sharedMemoryBytes: UInt64? = nil
     var _template: String? = nil
     var _templateBytes: UInt64? = nil
+    var _guest: Covey_V1_GuestSample? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8955,6 +9223,7 @@ nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProto
       _sharedMemoryBytes = source._sharedMemoryBytes
       _template = source._template
       _templateBytes = source._templateBytes
+      _guest = source._guest
     }
   }
 
@@ -8991,6 +9260,7 @@ nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProto
         case 330: try { try decoder.decodeSingularUInt64Field(value: &_storage._sharedMemoryBytes) }()
         case 340: try { try decoder.decodeSingularStringField(value: &_storage._template) }()
         case 341: try { try decoder.decodeSingularUInt64Field(value: &_storage._templateBytes) }()
+        case 350: try { try decoder.decodeSingularMessageField(value: &_storage._guest) }()
         default: break
         }
       }
@@ -9057,6 +9327,9 @@ nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProto
       try { if let v = _storage._templateBytes {
         try visitor.visitSingularUInt64Field(value: v, fieldNumber: 341)
       } }()
+      try { if let v = _storage._guest {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 350)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -9084,6 +9357,7 @@ nonisolated extension Covey_V1_MachineFigures: SwiftProtobuf.Message, SwiftProto
         if _storage._sharedMemoryBytes != rhs_storage._sharedMemoryBytes {return false}
         if _storage._template != rhs_storage._template {return false}
         if _storage._templateBytes != rhs_storage._templateBytes {return false}
+        if _storage._guest != rhs_storage._guest {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -9178,6 +9452,74 @@ nonisolated extension Covey_V1_CloneVirtualMachineRequest: SwiftProtobuf.Message
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs.newName != rhs.newName {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_WriteExecRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".WriteExecRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}exec\0\u{1}input\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.exec) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._input) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.exec.isEmpty {
+      try visitor.visitSingularStringField(value: self.exec, fieldNumber: 3)
+    }
+    try { if let v = self._input {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_WriteExecRequest, rhs: Covey_V1_WriteExecRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.exec != rhs.exec {return false}
+    if lhs._input != rhs._input {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_WriteExecResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".WriteExecResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_WriteExecResponse, rhs: Covey_V1_WriteExecResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

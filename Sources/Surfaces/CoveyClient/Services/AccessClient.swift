@@ -56,6 +56,15 @@ package struct AccessClient: Sendable {
         return (answer.url, try Timestamp(answer.expiresAt), answer.notices)
     }
 
+    /// The URL of the HTTP listener, which a local caller opens for this long.
+    package func listenerURL(for time: Duration) async throws -> String {
+        var request = Covey_V1_OpenListenerRequest.with { $0.ttl = .init(milliseconds: time.wholeMilliseconds) }
+        if case .remote(let api) = client.endpoint {
+            request.host = try api.servers.first.map { try RemoteAPI.split($0).host } ?? ""
+        }
+        return try await client.once { [request] in try await auth.openListener(request, options: client.options).url }
+    }
+
     /// The API's CA, after replacing it if `rotates`.
     package func authority(rotates: Bool = false) async throws -> (certificate: String, hash: String) {
         let answer =

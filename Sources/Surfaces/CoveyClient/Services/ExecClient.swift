@@ -21,21 +21,24 @@ package struct ExecClient: ServiceClient {
     /// - Returns: How it ended; nil with `detach`.
     package func run(
         _ name: String, _ program: Program, detach: Bool = false, size: TerminalSize? = nil,
+        options: ExecOptions = ExecOptions(),
         id: String = CoveyClient.requestID(),
         source: ExecSource = ExecSource(), output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws -> ExecExit? {
         // What was typed into a terminal and is lost is typed again; a pipe's bytes are not.
         if detach || source.standardInput != nil && !program.terminal {
-            return try await execOnce(name, program, detach: detach, size: size, id: id, source: source, output: output)
+            return try await execOnce(
+                name, program, detach: detach, size: size, options: options, id: id, source: source, output: output)
         }
         let relayed = Relayed(offsets: (0, 0), hasBegun: false, output: output)
         return try await outliving(relayed, source, name, exec: id, size: size, recent: nil) { source, output in
-            try await execOnce(name, program, detach: false, size: size, id: id, source: source, output: output)
+            try await execOnce(
+                name, program, detach: false, size: size, options: options, id: id, source: source, output: output)
         }
     }
 
     private func execOnce(
-        _ name: String, _ program: Program, detach: Bool, size: TerminalSize?, id: String,
+        _ name: String, _ program: Program, detach: Bool, size: TerminalSize?, options: ExecOptions, id: String,
         source: ExecSource, output: @escaping @Sendable (ExecOutput) async throws -> Void
     ) async throws -> ExecExit? {
         var start = Covey_V1_ExecStart()
@@ -43,7 +46,8 @@ package struct ExecClient: ServiceClient {
         start.requestID = id
         start.name = name
         start.program = Covey_V1_Program(program)
-        start.detach = detach
+        (start.detach, start.follow, start.login) = (detach, options.follows, options.isLogin)
+        if let timeout = options.timeout { start.timeout = .init(milliseconds: timeout.wholeMilliseconds) }
         if let size { start.size = Covey_V1_TerminalSize(size) }
         let first = Covey_V1_ExecRequest.with { $0.start = start }
         let progress = Mutex((isSent: false, isAnswered: false))
@@ -53,12 +57,14 @@ package struct ExecClient: ServiceClient {
                 try await rpc.exec(options: streamOptions) { writer in
                     try await writer.write(first)
                     progress.withLock { $0.isSent = true }
-                    if detach { return }
+                    if detach, !options.follows { return }
                     try await relay.feed { input in
                         try await writer.write(.with { $0.input = Covey_V1_ExecInput(input) })
                     }
                 } onResponse: { response in
-                    try await relay.receive(response, endless: !detach) { progress.withLock { $0.isAnswered = true } }
+                    try await relay.receive(response, endless: !detach || options.follows) {
+                        progress.withLock { $0.isAnswered = true }
+                    }
                 }
             }
         } catch let lost as CoveyError where lost.code == .unavailable && lost.retryable {
@@ -137,6 +143,14 @@ package struct ExecClient: ServiceClient {
         let request = message
         // Not repeated by itself: a signal that arrives twice may do something else.
         _ = try await client.once { try await rpc.signalExec(request, options: options) }
+    }
+
+    /// Sends input to a running exec, and waits while it does not read.
+    package func write(_ name: String, exec: String, _ input: ExecInput) async throws {
+        let request = Covey_V1_WriteExecRequest.with {
+            ($0.tenant, $0.name, $0.exec, $0.input) = (tenant, name, exec, .init(input))
+        }
+        _ = try await client.once { try await rpc.writeExec(request, options: streamOptions) }
     }
 
     /// Tells `output` of a machine's logs.

@@ -81,4 +81,5 @@ extension Image {
         if case .upload(_, let token, _) = spec.source { return token }
         return status.digest ?? "\(metadata.id)"
     }
+
 }

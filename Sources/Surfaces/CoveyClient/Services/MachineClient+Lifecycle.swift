@@ -34,9 +34,11 @@ extension MachineClient {
     ///   - count: How many; nil is one.
     ///   - newName: The copy's name, or with several what theirs begin with; nil is the machine's own name, numbered.
     package func fork(
-        _ name: String, count: Int? = nil, as newName: String? = nil, requestID: String = CoveyClient.requestID()
+        _ name: String, count: Int? = nil, as newName: String? = nil, ttl: Duration? = nil,
+        requestID: String = CoveyClient.requestID()
     ) async throws -> AskedFork {
         var message = Covey_V1_ForkVirtualMachineRequest(client, name, requestID)
+        if let ttl { message.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let count { message.count = Int64(count) }
         if let newName { message.newName = newName }
         return try await client.repeatable { [request = message] in

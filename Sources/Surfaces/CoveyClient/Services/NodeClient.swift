@@ -66,4 +66,12 @@ package struct NodeClient: ServiceClient {
             }
         }
     }
+
+    /// A VM's usage during the last hour.
+    package func history(ofMachine name: String) async throws -> [UsageSample] {
+        let request = Covey_V1_MachineHistoryRequest.with { ($0.tenant, $0.name) = (tenant, name) }
+        return try await client.once {
+            try await monitoring.machineHistory(request, options: options).samples.map { try UsageSample($0) }
+        }
+    }
 }

@@ -192,7 +192,7 @@ package struct StreamClient: ServiceClient {
 }
 
 /// Sends a call's messages until they are sent or the call is over.
-private final class Feed: Sendable {
+final class Feed: Sendable {
     private let over: AsyncStream<Void>
     private let finish: AsyncStream<Void>.Continuation
     private let failure = Mutex<CoveyError?>(nil)

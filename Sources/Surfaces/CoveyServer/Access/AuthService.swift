@@ -17,6 +17,7 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
             RPC("CanI", MethodRule(.authenticated), .get("auth/can-i")),
             RPC("ListPermissions", MethodRule(.authenticated), .get("auth/permissions")),
             RPC("CreateLoginURL", MethodRule(.authenticated).audited, .post("auth/login-url")),
+            RPC("OpenListener", MethodRule(.authenticated).audited, .post("auth/listener")),
             RPC("GetCA", MethodRule(.authenticated), .get("auth/ca")),
             RPC("RotateCA", .clusterAdmin, .post("auth/rotate-ca")),
         ], models: [ModelForm(Covey_V1_CallerIdentity.self, CallerIdentity.init)])
@@ -71,15 +72,7 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
         guard request.token.utf8.count <= 4096, request.token.isEmpty || request.role.isEmpty else {
             throw CoveyError(.invalid, "give either a role, or a token of at most 4096 bytes")
         }
-        guard request.host.utf8.allSatisfy({ $0 > 32 && $0 < 127 && !"/#?@".utf8.contains($0) }) else {
-            throw CoveyError(.invalid, "the host is not a DNS name or an IP address")
-        }
-        guard context.http.isOpen || Caller.acting.rights == nil else {
-            throw CoveyError(
-                .unsupported, "this node does not serve the web console",
-                remedy: "set http.listen in its configuration, such as 0.0.0.0:7480, or run covey ui on the host")
-        }
-        let address = try await context.http.open()
+        let base = try await listenerURL(request.host, for: SessionCookie.lifetime + LoginCodes.lifetime)
         var created = Covey_V1_CreateTokenResponse()
         if request.token.isEmpty {
             let token = Covey_V1_CreateTokenRequest.with {
@@ -95,14 +88,20 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
         let session = SessionCookie(
             token: created.hasToken ? created.secret : request.token, ownsToken: created.hasToken)
         let code = context.loginCodes.issue(session, for: "\(Caller.acting)", at: context.elapsed())
-        let host = !address.isWildcard ? "\(address.ip)" : request.host.isEmpty ? "localhost" : request.host
-        let authority = "\(host.contains(":") ? "[\(host)]" : host):\(address.port)"
         return .with {
-            $0.url = "\(address.isLoopback ? "http" : "https")://\(authority)/login#\(code)"
+            $0.url = "\(base)/login#\(code)"
             ($0.expiresAt, $0.notices) = (
                 .init(context.repositories.now().advanced(by: LoginCodes.lifetime)), created.notices
             )
         }
+    }
+
+    func openListener(request: Covey_V1_OpenListenerRequest, context call: ServerContext) async throws
+        -> Covey_V1_OpenListenerResponse
+    {
+        let time = Caller.acting.rights == nil ? try request.ttl.milliseconds("ttl", days: 3650) : 0
+        let url = try await listenerURL(request.host, for: .milliseconds(time))
+        return .with { $0.url = url }
     }
 
     func getCA(request: Covey_V1_GetAPIAuthorityRequest, context call: ServerContext) async throws
@@ -123,5 +122,20 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
         let certificate = authority.reissued ?? authority.certificate
         let hash = try PeerCertificate(pem: certificate).hash
         return .with { ($0.certificate, $0.hash) = (certificate, hash) }
+    }
+
+    private func listenerURL(_ name: String, for time: Duration) async throws -> String {
+        guard name.utf8.allSatisfy({ $0 > 32 && $0 < 127 && !"/#?@".utf8.contains($0) }) else {
+            throw CoveyError(.invalid, "the host is not a DNS name or an IP address")
+        }
+        guard context.http.isOpen || Caller.acting.rights == nil else {
+            throw CoveyError(
+                .unsupported, "this node does not serve the web console or the HTTP API",
+                remedy: "set http.listen in its configuration, such as 0.0.0.0:7480, or run this command on the host")
+        }
+        let address = try await context.http.open(for: time)
+        let host = !address.isWildcard ? "\(address.ip)" : name.isEmpty ? "localhost" : name
+        let authority = "\(host.contains(":") ? "[\(host)]" : host):\(address.port)"
+        return "\(address.isLoopback ? "http" : "https")://\(authority)"
     }
 }

@@ -15,6 +15,8 @@ enum Credential: Sendable {
     case bearer(String)
     /// The hash of the connection's client certificate.
     case certificate(String)
+    /// The id of a token. Only a front end in this process can present it.
+    case delegated(String)
 
     /// Nil if the call has none.
     init?(authorization header: String?, _ certificate: PeerCertificate?) throws {
@@ -59,11 +61,15 @@ package final class Authenticator: Sendable {
     }
 
     /// A remote user, and a check that its credential still holds. A failure counts against its address.
-    func logIn(_ authorization: String?, _ certificate: PeerCertificate?, from address: String, _ limiter: CallLimiter)
+    func logIn(
+        _ authorization: String?, _ certificate: PeerCertificate?, from address: String, _ limiter: CallLimiter,
+        delegated: String? = nil
+    )
         async throws -> (Caller, MessageGate.Confirmation?)
     {
         do {
-            let credential = try Credential(authorization: authorization, certificate)
+            let credential =
+                try delegated.map(Credential.delegated) ?? Credential(authorization: authorization, certificate)
             let caller = try await caller(credential, isThorough: !limiter.isLockedOut(address))
             guard let credential else { return (caller, nil) }
             let confirm: MessageGate.Confirmation = {
@@ -88,6 +94,7 @@ package final class Authenticator: Sendable {
                 .unauthenticated, "the call has no credential", remedy: "set COVEY_TOKEN, or run covey login")
         case .certificate(let hash):
             return try await caller("client certificate", isThorough) { $0.token(certificate: hash) }
+        case .delegated(let id): return try await caller("token", isThorough) { $0.token(id: id) }
         case .bearer(let text):
             guard let verify, !text.hasPrefix(APITokenText.prefix) else {
                 let parts = try APITokenText(text)

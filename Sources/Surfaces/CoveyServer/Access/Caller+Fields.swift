@@ -25,7 +25,9 @@ extension Caller {
         added.clusterPorts = change.clusterPorts
         try check(creating: added, in: tenant)
         if !change.detach.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "detaching a volume") }
-        if change.life.expiry != nil { try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry") }
+        if change.life.expiry != nil || change.life.onExpiry != nil {
+            try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry")
+        }
     }
 
     func check(_ request: NetworkRequest, in tenant: Tenant) throws(CoveyError) {

@@ -79,7 +79,7 @@ package enum CallerSource: Sendable {
     /// The credentials of the Unix socket's peer.
     case peerCredentials
     /// A node's certificate, or a user's certificate, token or JWT.
-    case remote(Authenticator)
+    case remote(Authenticator, acceptsDelegates: Bool = false)
     /// Always the same one: a transport within this process.
     case fixed(Caller)
 }

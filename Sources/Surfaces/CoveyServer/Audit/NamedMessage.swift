@@ -32,3 +32,4 @@ extension Covey_V1_RoleGrantRequest: NamedMessage { var name: String { "\(role) 
 extension Covey_V1_ScheduleSnapshotsRequest: NamedMessage { var name: String { machine } }
 extension Covey_V1_SubmitTaskRequest: NamedMessage { var name: String { vm.name } }
 extension Covey_V1_UnpackRequest: NamedMessage { var name: String { start.name } }
+extension Covey_V1_WriteFileRequest: NamedMessage { var name: String { start.name } }

@@ -13,6 +13,8 @@ package struct CallChain: ServerInterceptor {
     package static let peerKey = "covey-peer-uid"
     /// The same for what the peer may do on this host, as ``HostRights/text``.
     package static let rightsKey = "covey-peer-rights"
+    /// The id of the token for which a front end acts.
+    static let delegateKey = "covey-delegate"
     /// How long a remote caller waits for the news that it is throttled. One that ignores the retry delay is slowed by it.
     /// It varies, or that caller's loops would all come back at the same moment, and hold up everybody else.
     private static var throttlingPause: Duration { .milliseconds(Int.random(in: 200...800)) }
@@ -150,13 +152,14 @@ package struct CallChain: ServerInterceptor {
                 throw CoveyError(.unauthenticated, "cannot identify the calling user")
             }
             return (Caller(uid: uid), nil)
-        case .remote(let authenticator):
+        case .remote(let authenticator, let acceptsDelegates):
             let certificate = TLSListener.certificate(of: context)
             if let node = certificate?.node { return (try await authenticator.caller(node: node, metadata), nil) }
             let address = String(source(of: context).reversed().drop { $0 != ":" }.dropFirst().reversed())
             if rule.scope == .anybody { return (Caller("address:\(address)", rights: Rights()), nil) }
             let header = metadata[stringValues: "authorization"].first { _ in true }
-            return try await authenticator.logIn(header, certificate, from: address, limiter)
+            let delegated = acceptsDelegates ? metadata[stringValues: Self.delegateKey].first { _ in true } : nil
+            return try await authenticator.logIn(header, certificate, from: address, limiter, delegated: delegated)
         }
     }
 

@@ -83,3 +83,7 @@ extension Covey_V1_ImportSnapshotRequest: CallScope {
     package var scopeTenant: String? { header.tenant }
     package var scopeRequestID: String? { header.requestID }
 }
+
+extension Covey_V1_WriteFileRequest: CallScope {
+    package var scopeTenant: String? { start.tenant }
+}

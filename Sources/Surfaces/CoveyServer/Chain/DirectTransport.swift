@@ -1,4 +1,5 @@
 internal import CoveyAPI
+internal import CoveyRepositories
 internal import CoveySystem
 internal import GRPCCore
 
@@ -30,6 +31,13 @@ struct FrontEndAPI: InProcessAPI {
     let local = DirectTransport()
     let remote = DirectTransport()
     let guest = DirectTransport()
+    let access: AccessCache
+
+    func signature(of text: String, by tokenID: String) async throws -> String? {
+        if let known = try await access.state().signature(of: text, by: tokenID) { return known }
+        // Another node may have just created the token. Anybody can ask, so the store is not read for each request.
+        return try await access.state(within: .milliseconds(100)).signature(of: text, by: tokenID)
+    }
 
     func handle(_ stream: Stream, for caller: OuterCaller) async {
         let (transport, peer, identity): (DirectTransport, String, [String: String])
@@ -40,6 +48,8 @@ struct FrontEndAPI: InProcessAPI {
             (transport, peer, identity) = (
                 local, "unix:", [CallChain.peerKey: "\(uid)", CallChain.rightsKey: rights.text]
             )
+        case .delegate(let address, let id):
+            (transport, peer, identity) = (remote, "http:\(address)", [CallChain.delegateKey: id])
         case .remote(let address, let token):
             (transport, peer, identity) = (
                 remote, "http:\(address)", token.map { ["authorization": "Bearer \($0)"] } ?? [:]

@@ -21,6 +21,16 @@ extension Covey_V1_ListCatalogEntriesRequest: TenantMessage {}
 extension Covey_V1_RemoveNodeRequest: NamedMessage {}
 extension Covey_V1_ListEventsRequest: TenantMessage {}
 extension Covey_V1_WatchEventsRequest: TenantMessage {}
+extension Covey_V1_FileRequest: TenantMessage {}
+extension Covey_V1_FileRequest: NamedMessage {}
+extension Covey_V1_ListFilesRequest: TenantMessage {}
+extension Covey_V1_ListFilesRequest: NamedMessage {}
+extension Covey_V1_MoveFileRequest: TenantMessage {}
+extension Covey_V1_MoveFileRequest: NamedMessage {}
+extension Covey_V1_WatchFilesRequest: TenantMessage {}
+extension Covey_V1_WatchFilesRequest: NamedMessage {}
+extension Covey_V1_FileWatcherRequest: TenantMessage {}
+extension Covey_V1_FileWatcherRequest: NamedMessage {}
 extension Covey_V1_RunCommandRequest: MutationMessage {}
 extension Covey_V1_RunCommandRequest: NamedMessage {}
 extension Covey_V1_ShareRequest: TenantMessage {}
@@ -162,6 +172,8 @@ extension Covey_V1_RenameVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_RenameVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: NamedMessage {}
+extension Covey_V1_WriteExecRequest: TenantMessage {}
+extension Covey_V1_WriteExecRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: MutationMessage {}
 extension Covey_V1_CreateVolumeRequest: NamedMessage {}
 extension Covey_V1_GetVolumeRequest: TenantMessage {}

@@ -34,9 +34,13 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
         switch source {
         case .builtIn: name = request.hasName ? request.name : "busybox"
         case .debian(let suite, let options):
-            try Caller.acting.require(
-                Permission(.hostBuild, .use), in: try Tenant(named: request.tenant), for: "building Debian",
-                remedy: "pull an image")
+            // The caller chooses nothing that runs on the host for a built-in image.
+            if BuiltInImage(rawValue: request.name)?.source != source {
+                try Caller.acting.require(
+                    Permission(.hostBuild, .use), in: try Tenant(named: request.tenant), for: "building Debian",
+                    remedy: "pull an image")
+            }
+            if options?.development == true { try await context.repositories.nodes.require(.sandboxes) }
             try check(suite: suite)
             try options?.check()
             name = request.hasName ? request.name : suite.isEmpty ? "debian" : "debian:\(suite)"

@@ -22,6 +22,9 @@ struct MachineResolution: Sendable {
     ) async throws -> MachineSpec {
         var spec = try await context.validation(on: routing.target).spec(request)
         if spec.hasContainerOptions { try await context.repositories.nodes.require(.containers) }
+        if spec.onExpiry != nil || spec.runtime?.noCommand == true {
+            try await context.repositories.nodes.require(.sandboxes)
+        }
         let shares = try shares(request.shares)
         if let target = routing.target {
             // A node that has not registered yet refuses by itself what it cannot run.
@@ -110,7 +113,9 @@ struct MachineResolution: Sendable {
     /// The image that a name means; the built-in one and a catalog's are asked for where they are not there yet.
     func image(_ name: String, tenant: Tenant, requestID: String) async throws -> Image {
         if let image = try await present(name, tenant: tenant) { return image }
-        if name == ImageName.builtIn { return try await makeBuiltIn(tenant: tenant, requestID: requestID) }
+        if let source = BuiltInImage(rawValue: name)?.source {
+            return try await makeBuiltIn(name, source, tenant: tenant, requestID: requestID)
+        }
         let pull = CatalogPull(context)
         guard let entry = pull.entry(named: name) else { throw MachineResolution.missing(name) }
         return try await pull.image(
@@ -159,17 +164,23 @@ struct MachineResolution: Sendable {
         }
     }
 
-    private func makeBuiltIn(tenant: Tenant, requestID: String) async throws -> Image {
+    private func makeBuiltIn(_ name: String, _ source: ImageSpec.Source, tenant: Tenant, requestID: String) async throws
+        -> Image
+    {
+        if source != .builtIn {
+            try Caller.acting.require(Permission(.image, .create), in: tenant, for: "building image \(name)")
+            try await context.repositories.nodes.require(.sandboxes)
+        }
         let images = context.repositories.images
         do {
             return try await images.create(
-                tenant, name: ImageName.builtIn,
-                spec: ImageSpec(source: .builtIn, architecture: context.settings.architecture),
+                tenant, name: name,
+                spec: ImageSpec(source: source, architecture: context.settings.architecture),
                 node: context.settings.node, requestID: "\(requestID)/image"
             ).image
         } catch let error as CoveyError where error.code == .conflict {
             // Another request made it at the same time.
-            return try usable(try await images.get(tenant, ImageName.builtIn))
+            return try usable(try await images.get(tenant, name))
         }
     }
 

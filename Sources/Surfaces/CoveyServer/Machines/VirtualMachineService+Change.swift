@@ -13,6 +13,7 @@ extension VirtualMachineService {
         let machine = try await machine(request.tenant, request.name)
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
+        if change.life.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
         if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
         if change.networks?.contains(where: { !$0.aliases.isEmpty }) == true {
             try await context.repositories.nodes.require(.containers)

@@ -1,6 +1,7 @@
 package import CoveyAPI
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveySystem
 package import GRPCCore
 
 extension VirtualMachineService {
@@ -13,11 +14,19 @@ extension VirtualMachineService {
             throw CoveyError(.invalid, "an exec stream must begin with a start message")
         }
         let program = Program(start.program)
-        try context.validation.check(program)
-        let command = ExecCommand(
+        var absolute = program
+        if start.login {
+            absolute.workingDirectory = program.workingDirectory.map { $0.hasPrefix("/") ? $0 : "/" + $0 }
+        }
+        try context.validation.check(absolute)
+        var command = ExecCommand(
             id: context.requestID(start.requestID), program: program, detach: start.detach,
             size: start.hasSize ? try TerminalSize(start.size) : nil)
+        command.options = try ExecOptions(start)
         let machine = try await running(try await machine(start.tenant, start.name))
+        if command.options != ExecOptions(), machine.status.node != context.settings.node {
+            try await context.repositories.nodes.require(.sandboxes)
+        }
         let input = ExecInputs {
             guard let message = try await reader.next() else { return nil }
             guard case .input(let input) = message.request else {
@@ -68,6 +77,17 @@ extension VirtualMachineService {
         var response = Covey_V1_ListExecsResponse()
         response.items = execs.map { Covey_V1_Exec($0) }
         return response
+    }
+
+    package func writeExec(request: Covey_V1_WriteExecRequest, context call: ServerContext) async throws
+        -> Covey_V1_WriteExecResponse
+    {
+        let input = try ExecInput(request.input)
+        let machine = try await running(try await machine(request.tenant, request.name))
+        try await withDeadline(.seconds(600), "waiting for exec \(request.exec) to read its input") {
+            try await context.gateway.write(on: machine.boundNode(), machine, exec: request.exec, input)
+        }
+        return .init()
     }
 
     package func signalExec(

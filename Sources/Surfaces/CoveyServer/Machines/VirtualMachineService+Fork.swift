@@ -10,6 +10,11 @@ extension VirtualMachineService {
         let names = try ForkNames(
             count: request.hasCount ? try Int(wire: request.count, "count") : nil,
             wished: request.hasNewName ? request.newName : nil)
+        let ttl = request.hasTtl ? Duration.milliseconds(try request.ttl.milliseconds("ttl")) : nil
+        if let ttl {
+            try MachineLife.check(ttl, "ttl")
+            try await context.repositories.nodes.require(.sandboxes)
+        }
         let source = try await machine(request.tenant, request.name)
         try await context.checkCopy(MachineClone(of: source).spec, in: try Tenant(named: request.tenant))
         if source.spec.forksVolumes {
@@ -20,7 +25,7 @@ extension VirtualMachineService {
         }
         // Whether it can be forked is checked where that is asked for; a repeat comes when it may not be so any more.
         let asked = try await context.repositories.machines.fork(
-            source.metadata.id, names, drivers: try await context.forkingDrivers(source),
+            source.metadata.id, names, drivers: try await context.forkingDrivers(source), ttl: ttl,
             requestID: context.requestID(request.requestID))
         var answer = mutation(asked.machine, asked.operation)
         answer.left = MachineClone(of: asked.machine, copiesVolumes: source.spec.forksVolumes).left

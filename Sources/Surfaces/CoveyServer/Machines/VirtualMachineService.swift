@@ -32,6 +32,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             RPC("Rename", .tenant((.vm, .change)), .post("vms/{name}/rename")),
             RPC("ListPorts", .tenant((.vm, .read)), .get("vms/{name}/ports")),
             RPC("SignalExec", .tenant((.vm, .use)), .post("vms/{name}/execs/{exec}/signal")),
+            RPC("WriteExec", .tenant((.vm, .use)), .post("vms/{name}/execs/{exec}/input")),
             RPC("GetFigures", .tenant((.vm, .read)), .get("stats")),
         ],
         models: [

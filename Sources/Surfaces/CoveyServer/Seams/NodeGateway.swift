@@ -31,6 +31,7 @@ package struct ExecCommand: Hashable, Sendable {
     package var detach: Bool
     /// The terminal's size, where it gets one.
     package var size: TerminalSize?
+    package var options = ExecOptions()
 
     /// Makes a command.
     package init(id: String, program: Program, detach: Bool = false, size: TerminalSize? = nil) {
@@ -180,6 +181,9 @@ package protocol NodeGateway: Sendable {
 
     /// Sends a signal to a program. Errors: ``ErrorCode/conflict`` where it does not run.
     func signal(on node: NodeID, _ machine: VirtualMachine, exec: String, signal: Int32) async throws
+
+    /// Sends input to an exec. Errors: ``ErrorCode/conflict`` if it has exited.
+    func write(on node: NodeID, _ machine: VirtualMachine, exec: String, _ input: ExecInput) async throws
 
     /// A machine's logs, which outlive its runs; `output` is awaited.
     func logs(

@@ -80,15 +80,22 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         }
         let snapshot = try await snapshot(request.tenant, request.name)
         let requestID = context.requestID(request.requestID)
+        let claim = try PoolClaim(request.claim)
+        try context.validation.check(claim)
+        guard request.hasNewName || claim == PoolClaim() else {
+            throw CoveyError(.invalid, "a VM that is reverted keeps its options", remedy: "omit them, or give new_name")
+        }
+        if claim.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
         if request.hasNewName {
             try await context.checkCopy(snapshot.spec.content, in: tenant)
             try snapshot.checkUsable()
             var content = try await context.repositories.content(of: snapshot)
             content.startsCold = request.cold
+            claim.apply(to: &content)
             made = try await context.repositories.machines.create(
-                tenant, name: request.newName, spec: content,
-                node: snapshot.status.node ?? context.settings.node, requestID: requestID)
+                tenant, name: request.newName, labels: claim.labels, spec: content,
+                node: snapshot.status.node ?? context.settings.node, ttl: claim.ttl, requestID: requestID)
         } else {
             made = try await context.repositories.snapshots.restore(
                 snapshot.metadata.id, cold: request.cold, requestID: requestID)

@@ -410,6 +410,7 @@ package final class SimulatedSession: GuestSession {
 
 /// A stream of a simulated program.
 private final class SimulatedStream: GuestExecStream {
+    let pid: Int32? = nil
     let id: String
     let inputTaken: UInt64 = 0
     private let host: SimulatedHost

@@ -2,7 +2,7 @@ extension MachineField {
     /// Starting, stopping, expiry and health checks.
     static let lifecycle: [MachineField] = [
         restart, stopSignal, stopTimeout, ready, health, healthPeriod, healthTimeout, healthStartPeriod, healthFailures,
-        healthSuccesses, healthAction, ttl, idleStop, startAtBoot, onHostShutdown, noStart, cold, after,
+        healthSuccesses, healthAction, ttl, onExpiry, idleStop, startAtBoot, onHostShutdown, noStart, cold, after,
     ]
 
     package static let restart = MachineField(
@@ -90,6 +90,11 @@ extension MachineField {
         about: "Delete the VM this long after its creation, such as 2h, or none.",
         isExported: false, standard: .text("none"), diff: .text("expiresAt") { $0.expiresAt?.description },
         read: { $0.spec.expiresAt?.since($0.metadata.createdAt) }, create: { $0.ttl = $1 })
+
+    package static let onExpiry = MachineField(
+        "onExpiry", flag: "on-expiry", Codecs.choice(ExpiryAction.self), example: "suspend",
+        about: "Action when the TTL ends: delete (default), suspend or stop.",
+        read: { $0.spec.onExpiry }, create: { $0.onExpiry = $1 }, update: { $0.life.onExpiry = $1.new })
 
     package static let idleStop = MachineField(
         "idleStop", flag: "idle-stop", Codecs.duration.orNone, example: "30m",

@@ -22,6 +22,8 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var readOnlyRoot = false
     /// Where the guest has a socket of the Docker API.
     package var dockerSocket: String?
+    /// Whether the image's entrypoint and command are left out.
+    @FalseWhenAbsent package var noCommand = false
 
     /// The defaults.
     package init() {}

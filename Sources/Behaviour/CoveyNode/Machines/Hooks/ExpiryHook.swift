@@ -25,11 +25,10 @@ final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
             try await vm.store.updateSpec { [now = vm.clock.now()] spec in
                 // The TTL may have been extended.
                 guard let instant = spec.expiresAt, now >= instant else { return }
-                guard !spec.protected else {
+                guard !spec.protected || !spec.isDeletedAtExpiry else {
                     throw CoveyError(.conflict, "it is protected against deletion", remedy: "covey vm protect --off")
                 }
-                spec.wanted = .stopped
-                spec.deleting = true
+                spec.expire()
             }
             try vm.faults.reach("expire.recorded")
         } catch let error as CoveyError where error.code == .conflict || error.code == .denied {
@@ -57,6 +56,9 @@ final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
             return try await vm.clearCondition(Self.condition, current: machine)
         }
         vm.alarms.wake(by: uptime + left)
+        guard machine.spec.isDeletedAtExpiry else {
+            return try await vm.clearCondition(Self.condition, current: machine)
+        }
         try await vm.setCondition(
             Self.condition, .yes, reason: "TTL", "the VM will be deleted when its TTL expires at \(instant)",
             current: machine)

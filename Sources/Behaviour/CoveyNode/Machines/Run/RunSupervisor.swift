@@ -227,9 +227,9 @@ final class RunSupervisor {
         if hello.configured {
             try await setup.resume(session, run, machine)
             recordMain()
-            // A guest that has just become a copy has dropped the execs of its source.
-            if !machine.status.needsIdentity || !unfinished.isEmpty {
-                try await adoptExecs(session, run, unfinished: unfinished)
+            // A guest that has just become a copy keeps only the detached execs of its source.
+            if !machine.status.needsIdentity || !unfinished.isEmpty || hello.hasDetachedExecs {
+                try await adoptExecs(session, run, unfinished: unfinished, isCopy: machine.status.needsIdentity)
             }
             try await send(.reconnected(isReady: hello.ready), to: run)
             try vm.faults.reach("guest.reconnected")
@@ -251,12 +251,19 @@ final class RunSupervisor {
     // MARK: Execs
 
     /// Must precede serving: a repeated request for an exec that has no channel yet would take it from its recorder.
-    private func adoptExecs(_ session: any GuestSession, _ run: ActiveRun, unfinished: [String]) async throws {
-        let execs = try await session.execs().map(\.id)
-        for exec in execs where exec != mainExecID && !exec.hasPrefix(GuestShell.idPrefix) {
-            run.record(channels.channel(vm.id, exec), session)
+    private func adoptExecs(_ session: any GuestSession, _ run: ActiveRun, unfinished: [String], isCopy: Bool)
+        async throws
+    {
+        let execs = try await session.execs()
+        for exec in execs where exec.id != mainExecID && !exec.id.hasPrefix(GuestShell.idPrefix) {
+            if isCopy, run.recorder(of: exec.id) == nil {
+                // A VM that was reverted has recorded how this exec went on after the snapshot.
+                try await channels.remove(vm.id, exec.id)
+                if let program = exec.program { try await channels.describe(vm.id, exec.id, as: program) }
+            }
+            run.record(channels.channel(vm.id, exec.id), session)
         }
-        try await failExecs(unfinished.filter { !execs.contains($0) })
+        try await failExecs(unfinished.filter { id in !execs.contains { $0.id == id } })
     }
 
     private func failExecs(_ execs: [String]) async throws {

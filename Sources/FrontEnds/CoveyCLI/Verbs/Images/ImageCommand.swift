@@ -65,13 +65,13 @@ struct ImageBuildCommand: Verb {
     @Flag(name: .shortAndLong, help: "Return without waiting for completion.")
     var detach = false
 
-    @Argument(help: "debian, debian:SUITE or busybox.")
+    @Argument(help: "debian, debian:SUITE, busybox, dev or dev-jupyter.")
     var source: String
 
     func perform() async throws -> Int32 {
         let parsed = try parse(source)
         return try await global.connect { client in
-            let asked = try await client.images.build(parsed, name: name)
+            let asked = try await client.images.build(parsed, name: name ?? BuiltInImage(rawValue: source)?.rawValue)
             if !detach { try await client.finishShowing(asked.operation, quiet: global.quiet) }
             let now = detach ? asked.subject : try await client.images.get(asked.subject.metadata.id.description)
             try global.printed.mutated(now, name: now.metadata.name)
@@ -83,11 +83,11 @@ struct ImageBuildCommand: Verb {
         let options = DebianOptions(
             packages: packages, mirror: mirror, sshKeys: try keys.flatMap { try PublicKeys.read($0) })
         try options.check()
-        if source == "busybox" {
+        if let builtIn = BuiltInImage(rawValue: source) {
             guard options == DebianOptions() else {
-                throw ValidationError("busybox is built in and does not accept --package, --mirror or --ssh-key")
+                throw ValidationError("\(source) is built in and does not accept --package, --mirror or --ssh-key")
             }
-            return .builtIn
+            return builtIn.source
         }
         let given = options == DebianOptions() ? nil : options
         if source == "debian" { return .debian(suite: "", options: given) }

@@ -83,6 +83,9 @@ struct MissingImage: Sendable {
     /// The image; nil for one that is built here and not there yet, and for a name that is no reference: the daemon
     /// says what to do. Errors: those of the pull.
     func fetch(_ client: CoveyClient) async throws -> Image? {
+        if let builtIn = BuiltInImage(rawValue: name), builtIn != .busybox {
+            try await client.finishShowing(client.images.provide(builtIn).operation, quiet: quiet)
+        }
         if let image = try await find(client) { return image }
         guard let reference else { return nil }
         let credentials = try await RegistryLogins().credentials(for: reference)

@@ -105,7 +105,7 @@ extension ProgramRelay.End {
     func code(in machine: String, exec: String, _ client: CoveyClient) async throws -> Int32 {
         switch self {
         case .program(let exit):
-            if exit?.signal == SIGKILL, exec != ExecRecord.main, let error = try await client.end(of: machine) {
+            if exit?.code == 128 + SIGKILL, exec != ExecRecord.main, let error = try await client.end(of: machine) {
                 Standard.error("\n" + ErrorText.lines(error))
             }
             return exit?.code ?? 0

@@ -49,7 +49,7 @@ struct WorkspaceSettings: Sendable {
             let folder = parentFolder(try SSHFolder.ofUser().path)
             let configuration = try UserConfiguration(file: "\(folder)/config.yaml")
             return WorkspaceSettings(
-                image: configuration.workspaceImage ?? "debian",
+                image: configuration.workspaceImage ?? BuiltInImage.dev.rawValue,
                 credentials: try KnownCredentials.resolve(configuration.workspaceCredentials, home: home))
         }
     }

@@ -18,7 +18,7 @@ struct WorkspaceOpenCommand: Verb {
     @OptionGroup var machine: MachineOptions
     @OptionGroup(title: "Global options") var global: GlobalOptions
 
-    @Option(help: "The image (default: workspace.image from the user configuration, else debian).")
+    @Option(help: "The image (default: workspace.image from the user configuration, else dev).")
     var image: String?
 
     @Flag(help: "Include uncommitted changes and untracked files that are not ignored.")

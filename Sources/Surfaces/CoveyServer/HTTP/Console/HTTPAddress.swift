@@ -23,12 +23,12 @@ final class HTTPAddress: Sendable {
     var isOpen: Bool { configured != nil || requested.isRaised }
 
     /// Opens the listener if it is not open, and returns its address.
-    func open() async throws -> NodeAddress {
+    func open(for time: Duration = SessionCookie.lifetime + LoginCodes.lifetime) async throws -> NodeAddress {
         requested.raise()
         try await withDeadline(.seconds(10), "opening the HTTP listener") { await self.listening.wait() }
         guard let address = bound.withLock({ $0 }) else { throw CancellationError() }
         if configured == nil {
-            let until = now().advanced(by: SessionCookie.lifetime + LoginCodes.lifetime)
+            let until = max(now().advanced(by: time), try await stored()?.until ?? now())
             try await BlockingPool().run { [file] in
                 try writeFileAtomically(file, Array("\(address.port) \(until)".utf8))
             }
@@ -39,9 +39,7 @@ final class HTTPAddress: Sendable {
     /// Runs until it is cancelled. Errors: a configured address that cannot be bound.
     func run(_ serve: Serve) async throws {
         if let configured { return try await listen(at: configured, serve) }
-        let words = try await BlockingPool().run { [file] in fileExists(file) ? try readText(file) : "" }
-            .split(separator: " ").map(String.init)
-        let earlier = words.count == 2 && Timestamp(words[1]).map { $0 > now() } == true ? UInt16(words[0]) : nil
+        let earlier = try await stored().flatMap { $0.until > now() ? $0.port : nil }
         if earlier != nil { requested.raise() }
         await requested.wait()
         guard !Task.isCancelled, let ip = Self.loopback else { return }
@@ -55,5 +53,13 @@ final class HTTPAddress: Sendable {
             self.bound.withLock { $0 = NodeAddress(ip: address.ip, port: port) }
             self.listening.raise()
         }
+    }
+
+    private func stored() async throws -> (port: UInt16, until: Timestamp)? {
+        let words = try await BlockingPool().run { [file] in fileExists(file) ? try readText(file) : "" }.split(
+            separator: " "
+        ).map(String.init)
+        guard words.count == 2, let port = UInt16(words[0]), let until = Timestamp(words[1]) else { return nil }
+        return (port, until)
     }
 }

@@ -63,6 +63,7 @@ package struct MachineValidation: Sendable {
     func check(_ claim: PoolClaim) throws(CoveyError) {
         try check(labels: claim.labels)
         try check(environment: claim.environment)
+        try check(size: claim.annotations, of: "annotations")
         try claim.egress?.check()
         if let exec = claim.commandExec, !(1...64).contains(exec.utf8.count) {
             throw CoveyError(.invalid, "command_exec must have 1 to 64 bytes", remedy: "use the exec's request id")

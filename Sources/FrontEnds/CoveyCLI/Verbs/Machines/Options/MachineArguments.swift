@@ -2,6 +2,7 @@ internal import ArgumentParser
 internal import CoveyModel
 
 extension HealthAction: ExpressibleByArgument {}
+extension ExpiryAction: ExpressibleByArgument {}
 
 /// `stop` or `stay-down`.
 struct HostShutdownArgument: ExpressibleByArgument, Sendable {

@@ -151,6 +151,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Flag(.startAtBoot) var startAtBoot = false
         @Flag(.claimAtStart) var claimAtStart = false
         @Flag(.forkVolumes) var forkVolumes = false
+        @Option(.onExpiry) var onExpiry: ExpiryAction?
         @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
 
         func apply(to request: inout MachineRequest) throws {
@@ -162,6 +163,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.idleStop = idleStop?.duration
             request.startAtBoot = startAtBoot
             (request.claimsAtStart, request.forksVolumes) = (claimAtStart, forkVolumes)
+            request.onExpiry = onExpiry
             request.onHostShutdown = try onHostShutdown?.action
         }
     }
@@ -215,6 +217,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(help: "Delete the VM this long from now, such as 2h, or none.") var ttl: TimeOrNone?
     @Option(.idleStop) var idleStop: TimeOrNone?
     @Flag(.startAtBoot) var startAtBoot: Bool?
+    @Option(.onExpiry) var onExpiry: ExpiryAction?
     @Option(.onHostShutdown) var onHostShutdown: HostShutdownArgument?
     @OptionGroup var health: HealthOptions
     @OptionGroup var availability: AvailabilityOptions
@@ -245,6 +248,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         if let idleStop { change.life.idleStop = idleStop.duration.map { .after($0) } ?? .never }
         change.life.startAtBoot = startAtBoot
         change.life.availability = availability.change
+        change.life.onExpiry = onExpiry
         change.life.onHostShutdown = try onHostShutdown?.action
         return change
     }

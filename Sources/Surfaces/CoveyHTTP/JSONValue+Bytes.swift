@@ -1,4 +1,3 @@
-internal import CoveyHTTP
 package import CoveyModel
 internal import FoundationEssentials
 

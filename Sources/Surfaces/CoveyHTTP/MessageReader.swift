@@ -1,4 +1,3 @@
-internal import CoveyHTTP
 package import CoveyModel
 
 /// Reads one HTTP/1.1 message from a process in a VM, which is not trusted.
@@ -11,19 +10,31 @@ package struct MessageReader: Sendable {
     /// Bytes left of the body or of its current chunk; nil if it ends with the connection.
     private var left: Int?
     /// The words of the request line or status line.
-    private(set) var startLine: [String] = []
+    package private(set) var startLine: [String] = []
+    package private(set) var headers: [(name: String, value: String)] = []
+
+    /// The length of the rest of the body, if it is known.
+    package var length: Int? { isChunked ? nil : left }
 
     package var status: Int { startLine.dropFirst().first.flatMap { Int($0) } ?? 0 }
 
     /// Reads the head.
-    init(first: [UInt8] = [], _ source: @escaping @Sendable () async throws -> [UInt8]?) async throws {
+    package init(first: [UInt8] = [], _ source: @escaping @Sendable () async throws -> [UInt8]?) async throws {
         (self.source, buffer) = (source, first[...])
+        // An interim response has no body, and precedes the final one.
+        repeat { try await readHead() } while [100, 102, 103].contains(status)
+    }
+
+    private mutating func readHead() async throws {
+        (headers, left, isChunked) = ([], nil, false)
         startLine = try await line().split(separator: " ").map(String.init)
         for _ in 0..<HTTPLimits.headers {
-            let field = try await line().lowercased().split(separator: ":").map { $0.filter { $0 != " " } }
-            if field.isEmpty { return }
+            let parts = try await line().split(separator: ":", maxSplits: 1)
+            if parts.isEmpty { return }
+            headers.append((String(parts[0]), String(parts.dropFirst().first?.drop { $0 == " " } ?? "")))
+            let field = parts.map { $0.lowercased().filter { $0 != " " } }
             if field == ["transfer-encoding", "chunked"] { (isChunked, left) = (true, 0) }
-            if field[0] == "content-length", field.count == 2 { left = try Self.size(field[1], radix: 10) }
+            if field[0] == "content-length", field.count == 2, !isChunked { left = try Self.size(field[1], radix: 10) }
         }
         throw Self.malformed
     }
@@ -32,7 +43,7 @@ package struct MessageReader: Sendable {
     package mutating func next() async throws -> [UInt8]? {
         if isChunked, left == 0 {
             let text = try await line()
-            left = try await Self.size(text.isEmpty ? line() : text, radix: 16)
+            left = try await Self.size(String((text.isEmpty ? line() : text).prefix { $0 != ";" }), radix: 16)
             isChunked = left != 0
         }
         if left == 0 { return nil }
@@ -59,6 +70,11 @@ package struct MessageReader: Sendable {
         return JSONValue(bytes: bytes) ?? .null
     }
 
+    /// Bytes as a chunk of a body; none end it.
+    package static func chunk(_ bytes: [UInt8]) -> [UInt8] {
+        Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + [13, 10]
+    }
+
     private mutating func line() async throws -> String {
         while true {
             if let end = buffer.firstIndex(of: 10) {
@@ -76,6 +92,8 @@ package struct MessageReader: Sendable {
     }
 
     private static var malformed: CoveyError {
-        CoveyError(.unavailable, "the builder's response is cut off or malformed", remedy: Builder.logHint)
+        CoveyError(
+            .unavailable, "the HTTP message from the VM is cut off or malformed",
+            remedy: "see its output with covey logs")
     }
 }

@@ -1,0 +1,74 @@
+internal import CCovey
+internal import CoveyModel
+internal import CoveySystem
+internal import Glibc
+
+/// Creates files and directories for a user.
+struct FileWriter {
+    // O_TMPFILE; source: asm-generic/fcntl.h.
+    private static let unnamed = OpenFlags(rawValue: 0o20_200_000 | O_RDWR)
+
+    let owner: Identity
+
+    func makeDirectories(_ path: String) throws(SystemError) {
+        guard !fileExists(path) else { return }
+        try makeDirectories(parentFolder(path))
+        guard mkdir(path, 0o755) == 0 else { if errno == EEXIST { return } else { throw SystemError("mkdir", path) } }
+        // A shared directory may not allow another owner.
+        _ = lchown(path, owner.user, owner.group)
+    }
+
+    /// Writes what `next` returns until that is empty. An existing file keeps its owner, mode and links.
+    func write(_ given: String, attributes: [String: String], next: () throws -> [UInt8]) throws {
+        func fill(_ file: Int32) throws {
+            while case let bytes = try next(), !bytes.isEmpty { try writeAll(file, bytes) }
+        }
+        var facts = stat()
+        let path = resolvedPath(given)
+        try makeDirectories(parentFolder(path))
+        let created = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o644)
+        if created >= 0 {
+            defer { close(created) }
+            _ = fchown(created, owner.user, owner.group)
+            do { try fill(created) } catch {
+                unlink(path)
+                throw error
+            }
+        } else {
+            guard errno == EEXIST, stat(path, &facts) == 0 else { throw SystemError("open", path) }
+            guard facts.st_mode & S_IFMT == S_IFREG else { throw CoveyError(.invalid, "\(path) is not a regular file") }
+            try replace(path, size: facts.st_size, fill)
+        }
+        for name in FileTree.attributeNames(path) where attributes[name] == nil {
+            try check("removexattr", path) { removexattr(path, name) }
+        }
+        for (name, value) in attributes {
+            try check("setxattr", path) { setxattr(path, name, value, value.utf8.count, 0) }
+        }
+    }
+
+    /// The old content stays until the new has arrived and there is room for it.
+    private func replace(_ path: String, size: Int, _ fill: (Int32) throws -> Void) throws {
+        let (file, spool) = (try openFile(path, .writeOnly).release(), try makeSpool(beside: path))
+        defer { _ = (close(file), close(spool)) }
+        try fill(spool)
+        let length = lseek(spool, 0, SEEK_CUR)
+        var disk = statvfs()
+        // /proc and /sys have no blocks, and would take a reservation for a write.
+        let isStored = fstatvfs(file, &disk) == 0 && disk.f_blocks > 0
+        if isStored, length > 0, case let code = posix_fallocate(file, 0, length), code == ENOSPC || code == EDQUOT {
+            _ = ftruncate(file, size)
+            throw SystemError("write", path, errno: code)
+        }
+        lseek(spool, 0, SEEK_SET)
+        try copyBytes(from: spool, to: file)
+        if isStored { try check("truncate", path) { ftruncate(file, length) } }
+    }
+
+    private func makeSpool(beside path: String) throws(SystemError) -> Int32 {
+        for directory in [parentFolder(path), "/"] {
+            if let file = try? openFile(directory, Self.unnamed).release() { return file }
+        }
+        return try openFile("/dev", Self.unnamed).release()
+    }
+}

@@ -1,0 +1,102 @@
+import CoveyHTTP
+import CoveyModel
+import CoveySystem
+import Testing
+
+@testable import CoveyE2B
+
+@Suite("What E2B's clients send")
+struct ParsingTests {
+    private static let form =
+        "--b\r\nContent-Disposition: form-data; name=other\r\n\r\nx\r\n"
+        + "--b\r\ncontent-disposition: form-data; name=\"file\"; filename=\"a; %22b\\\\=é\"\r\n\r\none\r\n--\r\r\n"
+        + "--b\r\nContent-Disposition: form-data; name=file; filename=empty\r\n\r\n\r\n--b--"
+    /// "abc"
+    private static let gzip: [UInt8] = [31, 139, 8, 0, 0, 0, 0, 0, 0, 3, 75, 76, 74, 6, 0, 194, 65, 36, 53, 3, 0, 0, 0]
+
+    private func source(_ bytes: some Sequence<UInt8>, by size: Int) -> ByteSource {
+        let all = ArraySlice(bytes)
+        let rest = Guarded(all)
+        return {
+            rest.use { rest in
+                defer { rest = rest.dropFirst(size) }
+                return rest.isEmpty ? nil : Array(rest.prefix(size))
+            }
+        }
+    }
+
+    private func text(_ next: ByteSource) async throws -> String {
+        var bytes: [UInt8] = []
+        while let part = try await next() { bytes += part }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    private func files(_ source: @escaping ByteSource) async throws -> [String] {
+        let reader = MultipartReader(boundary: "b", source)
+        var found: [String] = []
+        while let name = try await reader.nextFile() { found += [name, try await text(reader.next)] }
+        return found
+    }
+
+    private func fields(_ json: String) throws -> Fields { try Fields(json: Array(json.utf8)) }
+
+    @Test("uploads are read however they are split", arguments: [1, 2, 3, 7, 1000])
+    func split(size: Int) async throws {
+        #expect(try await files(source(Self.form.utf8, by: size)) == ["a; \"b\\=é", "one\r\n--\r", "empty", ""])
+        #expect(try await text(GzipReader(source(Self.gzip + Self.gzip, by: size)).next) == "abcabc")
+    }
+
+    @Test("an upload that is cut off anywhere fails")
+    func cutOff() async throws {
+        for count in 0..<Self.form.utf8.count {
+            await #expect(throws: CoveyError.self) { try await files(source(Self.form.utf8.prefix(count), by: 9)) }
+        }
+        for count in 0..<Self.gzip.count {
+            await #expect(throws: CoveyError.self) {
+                try await text(GzipReader(source(Self.gzip.prefix(count), by: 9)).next)
+            }
+        }
+    }
+
+    @Test("a guest's chunked response ignores its length, extensions and interim responses")
+    func response() async throws {
+        let raw =
+            "HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n2;x=y\r\n42\r\n0\r\n\r\n"
+        var reader = try await MessageReader(source(raw.utf8, by: 3))
+        #expect(reader.status == 200 && reader.length == nil)
+        #expect(try await reader.json() == .integer(42))
+    }
+
+    @Test(
+        "an option that is not honoured is refused by name",
+        arguments: [
+            ("iam", #"{"iam": {"tokens": {"a": 1}}}"#), ("later", #"{"later": false}"#),
+            ("timeout", #"{"timeout": -1}"#),
+            ("egressProxy", #"{"network": {"egressProxy": {"address": "x"}}}"#),
+            ("maskRequestHost", #"{"network": {"maskRequestHost": "a\r\nB: c"}}"#),
+        ])
+    func refused(name: String, json: String) {
+        let error = #expect(throws: CoveyError.self) { try SandboxOptions(fields(json)) }
+        #expect(error?.message.contains(name) == true)
+    }
+
+    @Test("network lists become an egress policy")
+    func rules() throws {
+        func policy(_ json: String, internet: Bool = true) throws -> String? {
+            try NetworkRules.policy(fields(json), allowsInternet: internet)?.description
+        }
+        #expect(try policy("{}") == nil)
+        #expect(try policy("{}", internet: false) == "closed")
+        #expect(try policy(#"{"denyOut": ["0.0.0.0/0"], "allowOut": ["*.example.com"]}"#) == "*.example.com")
+        #expect(throws: CoveyError.self) { try policy(#"{"denyOut": ["192.0.2.1"]}"#) }
+    }
+
+    @Test("only a sandbox's host name is taken from the console")
+    func hosts() {
+        let id = "s" + String(repeating: "a1", count: 18) + "-2"
+        #expect(SandboxKeys.route(host: "80-\(id).localhost:7480").map { "\($0) \($1)" } == "80 \(id)")
+        for host in ["localhost:7480", "10-staging.example.com", "99999-\(id).localhost", ""] {
+            #expect(SandboxKeys.route(host: host) == nil)
+        }
+    }
+}

@@ -1,0 +1,60 @@
+"""The code interpreter's methods on a Jupyter kernel, sync and async."""
+
+import base64
+
+import e2b
+import e2b_code_interpreter as sdk
+from support import Blocking, Case, uncalled
+
+CHARTS = """
+import matplotlib.pyplot as plt, pandas
+_, (a, b, c, d) = plt.subplots(1, 4)
+a.plot([1, 2], [3, 4], label="up"); a.set_xlabel("Time (s)")
+b.bar(["x", "y"], [5, 6]); c.pie([1, 3], labels=["p", "q"]); d.scatter([7], [8])
+plt.show()
+pandas.DataFrame({"n": [1, None]})
+"""
+
+
+class Sync(Case):
+    api = Blocking(sdk.Sandbox)
+
+    def test_cells(self):
+        box = self.keep(self.api.create(timeout=1800, envs={"KIND": "outer"}, request_timeout=300))
+        first = box.run_code("import os; x = 20; print(os.environ['KIND'])", envs={"KIND": "it's"})
+        self.assertEqual(("".join(first.logs.stdout), first.execution_count), ("it's\n", 1))
+        self.assertEqual(box.run_code("os.environ['KIND']").text, "outer")
+        self.assertEqual(box.run_code("1 / 0").error.name, "ZeroDivisionError")
+        self.refused(e2b.TimeoutException, "", box.run_code, "while True: pass", timeout=3)
+        self.refused(e2b.SandboxException, "cobol", box.run_code, "1", language="cobol")
+        self.assertEqual(box.commands.list(), [])
+
+        picture, table = box.run_code(CHARTS).results
+        self.assertEqual(base64.b64decode(picture.png)[1:4], b"PNG")
+        line, bar, pie, dots = picture.chart.elements
+        self.assertEqual((line.x_unit, line.elements[0].points), ("s", [(1, 3), (2, 4)]))
+        self.assertEqual([(one.label, one.value) for one in bar.elements], [("x", 5), ("y", 6)])
+        self.assertEqual((pie.elements[0].angle, dots.elements[0].points), (90, [(7, 8)]))
+        self.assertEqual(table.data, {"n": [1, None]})
+
+        self.assertEqual(self.keep(box.fork()[0]).run_code("x += 1; x").text, "21")
+        box.pause()
+        self.assertEqual(box.connect(timeout=1800).run_code("x").text, "20")
+
+        context = box.create_code_context(cwd="/tmp")
+        self.assertEqual(box.run_code("import os; os.getcwd(), 'x' in dir()", context=context).text, "('/tmp', False)")
+        box.restart_code_context(context)
+        self.assertEqual(box.run_code("os", context=context).error.name, "NameError")
+        box.remove_code_context(context)
+        self.assertEqual([one.cwd for one in box.list_code_contexts()], ["/home/user"])
+        self.refused(e2b.NotFoundException, context.id, box.run_code, "1", context=context)
+        self.assertEqual(box.run_code("os._exit(1)").error.name, "KernelDied")
+        self.assertEqual(box.run_code("6 * 7").text, "42")
+        self.assertEqual(uncalled(self.api.target) - set(dir(e2b.Sandbox)), set())
+
+    def test_a_template_without_jupyter(self):
+        self.refused(e2b.SandboxException, "ipykernel", self.keep(self.api.create("base")).run_code, "1")
+
+
+class Async(Sync):
+    api = Blocking(sdk.AsyncSandbox)

@@ -1,0 +1,80 @@
+import CoveyModel
+import CoveySystem
+import Testing
+
+@Suite("Clients of sandboxes", .tags(.machine))
+struct SandboxTests {
+    @Test("the E2B SDK and an MCP client work, within their keys and limits")
+    func clients() async throws { try await SandboxClients.run(["sdk", "guards", "agent"], images: [.dev]) }
+}
+
+@Suite("Clients of sandboxes, at length", .tags(.machine), .serialized)
+struct LongSandboxTests {
+    @Test("the code interpreter has state and charts")
+    func interpreter() async throws { try await SandboxClients.run(["interpreter"], images: [.dev, .jupyter]) }
+
+    @Test("300 sandboxes leave nothing behind")
+    func churn() async throws { try await SandboxClients.run(["churn"], images: [.dev]) }
+
+    @Test("every node serves a sandbox")
+    func nodes() async throws {
+        try await LocalCluster.with(settings: ["COVEY_HTTP_LISTEN": "0.0.0.0:7480"]) { cluster in
+            try await cluster.form()
+            try await cluster.a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            let urls = cluster.hosts.map { "https://\($0.address):7480" }.joined(separator: " ")
+            let words = SandboxClients.command(
+                ["nodes"], cluster.programs, ["COVEY_HOST=unix:\(cluster.a.root)/covey.sock", "NODES=\(urls)"])
+            let outcome = try await cluster.a.shell(words.map { "'\($0)'" }.joined(separator: " "))
+            #expect(outcome.code == 0, "\(outcome.error)")
+        }
+    }
+}
+
+/// Runs Python modules of the directory `Sandboxes`.
+private enum SandboxClients {
+    static func command(_ modules: [String], _ programs: Programs, _ environment: [String]) -> [String] {
+        [
+            "env", "-i", "PATH=\(programs.folder):/usr/bin",
+            "PYTHONPATH=\(Programs.checkout)/Tests/CoveyMachineTests/Sandboxes",
+        ] + environment
+            + ["\(Programs.checkout)/.build/sandboxes/bin/python", "-B", "-m", "unittest", "-v"] + modules
+    }
+
+    /// The images are built by a daemon that reaches the package mirror, and used by one without a route out.
+    static func run(_ modules: [String], images: [BuiltInImage]) async throws {
+        try await TestHost.with(start: false, networking: false, templates: false) { builder in
+            try await builder.startWithKernel()
+            for image in images {
+                try await builder.succeed("run", "--rm", image.rawValue, "tmux", "-V", limit: .seconds(1200))
+            }
+            try await builder.stopDaemon()
+            try await TestNetwork.with { network in
+                try await TestHost.with(in: network, start: false) { host in
+                    try await host.start(copying: builder.root)
+                    try await builder.start()
+                    let environment = [
+                        "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
+                    ]
+                    try await untilFirst {
+                        let outcome = try await runProgram(
+                            "env", network.enterHost + command(modules, host.programs, environment),
+                            limit: .seconds(1500))
+                        print(outcome.text)
+                        #expect(outcome.code == 0, "\(outcome.error)")
+                    } or: {
+                        try await restartOnRequest(host)
+                    }
+                }
+            }
+        }
+    }
+
+    private static func restartOnRequest(_ host: TestHost) async throws {
+        try await eventually("a restart is requested", within: .seconds(1600)) { fileExists("\(host.folder)/restart") }
+        try await host.killDaemon()
+        try await host.start()
+        try writeFileAtomically("\(host.folder)/pid", Array("\(host.daemon ?? 0)".utf8))
+        try removeFile("\(host.folder)/restart")
+        try await waitForCancellation()
+    }
+}
