@@ -32,6 +32,7 @@ final class HostStream {
     private var inputEnds = false
     private var exit: GuestExit?
     private var isAbandoned = false
+    private var lastSignal = SIGKILL
     private var pidfd: Int32?
     private var connecting: (any PendingConnection)?
 
@@ -63,6 +64,8 @@ final class HostStream {
                     arguments: [program, GuestStreamRequest.copyProgram] + arguments, workingDirectory: "/",
                     user: user ?? "0:0", standardInput: true), defaults)
         case .files:
+            // The file server ignores it while it replaces a file.
+            lastSignal = SIGTERM
             start(
                 Program(
                     arguments: [program, FileServer.argument, defaults.user ?? "0"], workingDirectory: "/", user: "0:0",
@@ -277,7 +280,7 @@ final class HostStream {
         guard let pid else { return loop.post { self.onGone() } }
         loop.after(.seconds(10)) { [weak self] in
             // A disk that does not answer holds it.
-            if self?.pid == pid { _ = kill(pid, SIGKILL) }
+            if let self, self.pid == pid { _ = kill(pid, lastSignal) }
         }
     }
 

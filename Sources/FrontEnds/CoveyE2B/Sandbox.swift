@@ -34,12 +34,12 @@ struct Sandbox: Sendable {
     /// The VM's id, for calls.
     var vm: String { "\(machine.metadata.id)" }
 
-    /// Whether it runs or is about to. A fork stops its source for a moment.
+    /// Whether it runs or is about to. A fork or a migration stops it for a moment.
     var isRunning: Bool {
         let (spec, status) = (machine.spec, machine.status)
         return spec.wanted == .running
             && (![.stopped, .failed].contains(status.phase) || status.suspended?.template != nil
-                || spec.startRequest > status.observedStart)
+                || spec.startRequest > status.observedStart || machine.pendingMigration != nil)
     }
 
     /// What programs read to find out where they run.

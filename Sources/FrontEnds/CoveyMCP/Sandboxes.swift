@@ -35,11 +35,16 @@ actor Sandboxes {
 
     /// The VM's id, and who runs its commands.
     func find(_ name: String) throws -> (vm: String, user: String?) {
+        let machine = try machine(name)
+        return ("\(machine.metadata.id)", machine.spec.sandboxUser)
+    }
+
+    private func machine(_ name: String) throws -> VirtualMachine {
         guard let machine = machines[name] else {
             throw CoveyError(
                 .notFound, "there is no such sandbox", remedy: "create one, or use one of \(machines.keys.sorted())")
         }
-        return ("\(machine.metadata.id)", machine.spec.sandboxUser)
+        return machine
     }
 
     func create() async throws -> String {
@@ -55,8 +60,12 @@ actor Sandboxes {
     }
 
     func fork(_ source: String) async throws -> String {
-        let vm = try find(source).vm
-        return try await add { try await client.machines.fork(vm, as: $0, ttl: $1).mutation }
+        let id = try machine(source).metadata.id
+        return try await add { [client] name, ttl in
+            try await client.machines.inTurn(id) {
+                try await client.machines.fork("\(id)", as: name, ttl: ttl).mutation
+            }
+        }
     }
 
     /// Returns the checkpoint's number.
@@ -67,7 +76,9 @@ actor Sandboxes {
                 .exhausted, "a sandbox has at most \(Self.mostCheckpoints) checkpoints", remedy: "go on in a fork")
         }
         let snapshot = try await client.operations.complete(
-            client.snapshots.create(of: vm, labels: [Snapshot.ownerLabel: vm]).asked)
+            client.machines.inTurn(machine(name).metadata.id) { [client] in
+                try await client.snapshots.create(of: vm, labels: [Snapshot.ownerLabel: vm]).asked
+            })
         checkpoints[name, default: []].append(snapshot.metadata.id)
         return checkpoints[name, default: []].count
     }

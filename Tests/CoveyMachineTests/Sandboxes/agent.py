@@ -1,5 +1,6 @@
 """covey mcp with the official client."""
 
+import asyncio
 import json
 import os
 import subprocess
@@ -36,7 +37,7 @@ class Agent(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(await self.sh(one, "make -s a && ./a; ls /sys/class/net"), "intact\nlo\n")
             two = (await self.call("fork_sandbox", one))["sandbox"]
             await self.call("revert_sandbox", two, error="no such checkpoint")
-            await self.call("checkpoint_sandbox", two)
+            await asyncio.gather(self.call("checkpoint_sandbox", two), self.call("checkpoint_sandbox", two))
             await self.sh(two, "sudo rm a.c /lib64")
             self.assertEqual(await self.sh(two, "./a"), "")
             await self.call("read_file", two, path="a.c", error="No such file")

@@ -46,7 +46,7 @@ class Guards(Case):
         covey("kernel", "share", covey("kernel", "ls", "-q"))
         covey("quota", "set", "other", "--vms", "0")
         self.refused(e2b.RateLimitException, "quota", Sandbox.create, "busybox", api_key=other)
-        self.assertRegex(covey("audit"), rf"token:\S*e2b-.*Exec.*{box.sandbox_id}")
+        self.assertRegex(covey("audit", "ls"), rf"token:\S*e2b-.*Exec.*{box.sandbox_id}")
 
     def test_tokens(self):
         box = self.box

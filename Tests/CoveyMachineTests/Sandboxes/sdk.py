@@ -24,6 +24,9 @@ class Sync(Case):
     def chunks(self, *parts):
         return iter(parts)
 
+    def feed(self, service, pid, *parts):
+        service.stream_input(pid, iter(parts))
+
     def stream(self, path):
         return b"".join(self.box.files.read(path, format="stream"))
 
@@ -54,7 +57,7 @@ class Sync(Case):
         again = commands.connect(first.pid)
         again.send_stdin("a")
         commands.send_stdin(first.pid, b"b")
-        commands.stream_input(first.pid, self.chunks(b"c", b"d"))
+        self.feed(commands, first.pid, b"c", b"d")
         again.close_stdin()
         self.assertEqual(again.wait().stdout, f"abcd{first.pid}\n")
         self.refused(e2b.NotFoundException, "", commands.close_stdin, first.pid)
@@ -74,7 +77,7 @@ class Sync(Case):
         pty.send_stdin(shell.pid, b"touch busy; read; stty size; exit\n")
         eventually(lambda: self.box.files.exists("busy"))
         pty.resize(shell.pid, e2b.PtySize(rows=33, cols=111))
-        pty.stream_input(shell.pid, self.chunks(b"go", b"\n"))
+        self.feed(pty, shell.pid, b"go", b"\n")
         self.assertIn(b"33 111", output())
         self.assertFalse(pty.kill(shell.pid))
 
@@ -208,6 +211,12 @@ class Async(Sync):
     async def chunks(self, *parts):
         for part in parts:
             yield part
+
+    def feed(self, service, pid, *parts):
+        handle = service.stream_input(pid)
+        for part in parts:
+            handle.send(part)
+        handle.close()
 
     def stream(self, path):
         async def collect(reader):

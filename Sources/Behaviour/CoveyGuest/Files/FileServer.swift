@@ -39,7 +39,8 @@ struct FileServer {
                 default: .invalid
                 }
             throw CoveyError(
-                code, "\(error)", remedy: code == .exhausted ? "remove files, or grow the disk with covey vm set" : nil)
+                code, "\(error.subject.isEmpty ? request.path : error.subject): \(error.reason)",
+                remedy: code == .exhausted ? "remove files, or grow the disk with covey vm set" : nil)
         }
     }
 

@@ -52,6 +52,7 @@ struct FileWriter {
         let (file, spool) = (try openFile(path, .writeOnly).release(), try makeSpool(beside: path))
         defer { _ = (close(file), close(spool)) }
         try fill(spool)
+        signal(SIGTERM, SIG_IGN)
         let length = lseek(spool, 0, SEEK_CUR)
         var disk = statvfs()
         // /proc and /sys have no blocks, and would take a reservation for a write.

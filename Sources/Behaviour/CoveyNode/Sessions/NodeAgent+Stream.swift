@@ -137,7 +137,8 @@ extension MachineStream {
         case (.dial(let endpoint), .notStarted(_, let message)):
             throw CoveyError(
                 .unavailable, "\(message) in \(machine)",
-                remedy: "check that a process listens on \(endpoint): covey vm ports \(machine)")
+                remedy: "check that a process listens on \(endpoint): covey vm ports \(machine)",
+                resource: ResourceReference("endpoint", "\(endpoint)"))
         case (.dial, .exited), (.dial, .signalled), (.accept, .exited), (.accept, .signalled):
             throw CoveyError(
                 .unavailable, "the connection was reset in \(machine)", remedy: "check the server's log in the VM",

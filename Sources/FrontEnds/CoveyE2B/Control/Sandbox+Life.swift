@@ -44,8 +44,10 @@ extension Sandbox {
 
     /// Each copy, or why it does not exist.
     func fork(count: Int, as name: String, timeout: Duration) async throws -> [Result<Sandbox, CoveyError>] {
-        let asked = try await client.machines.fork(
-            vm, count: count > 1 ? count : nil, as: name, ttl: Self.provisional(timeout))
+        let asked = try await client.machines.inTurn(machine.metadata.id) {
+            try await client.machines.fork(
+                vm, count: count > 1 ? count : nil, as: name, ttl: Self.provisional(timeout))
+        }
         var failure: CoveyError?
         do { try await client.operations.complete(asked.mutation) } catch let error as CoveyError { failure = error }
         var copies: [Result<Sandbox, CoveyError>] = []

@@ -14,7 +14,9 @@ struct SnapshotRoutes {
         try call.body.allow("name", "memory")
         let name = try call.body.text("name") ?? "snapshot-\(CoveyClient.requestID().suffix(12))"
         let labels = try call.body.flag("memory", default: true) ? [:] : [Self.coldLabel: "true"]
-        let asked = try await call.client.snapshots.create(of: sandbox.vm, as: name, labels: labels).asked
+        let asked = try await call.client.machines.inTurn(sandbox.machine.metadata.id) {
+            try await call.client.snapshots.create(of: sandbox.vm, as: name, labels: labels).asked
+        }
         try await call.exchange.reply(.created, json(call.client.operations.complete(asked)))
     }
 

@@ -30,7 +30,9 @@ final class ConnectCall: Sendable {
     }
 
     var timeout: Duration? {
-        exchange.header("Connect-Timeout-Ms").flatMap { Int64($0) }.flatMap { $0 > 0 ? .milliseconds($0) : nil }
+        exchange.header("Connect-Timeout-Ms").flatMap { Int64($0) }.flatMap {
+            $0 > 0 ? .milliseconds(min($0, 365 * 86_400_000)) : nil
+        }
     }
 
     /// The only message.

@@ -16,9 +16,8 @@ struct Interpreter: Sendable {
 
     func respond() async throws {
         let body = try await exchange.content.json()
-        // The server sends its headers before it runs any code, so a request without a response can be repeated.
         do { return try await relay(body) } catch let error as CoveyError
-            where error.code == .unavailable && !exchange.hasBegun
+            where error.resource?.kind == "endpoint"
         { try await start() }
         try await relay(body)
     }

@@ -23,7 +23,9 @@ struct SandboxTraffic: Sendable {
             do { try await exchange.whileConnected { try await route(to: sandbox, port: port, rpc) } } catch let error
                 as CoveyError
             {
-                throw try await Sandbox.find(sandbox.id, sandbox.client)?.isRunning == true ? error : Self.gone
+                if try await Sandbox.find(sandbox.id, sandbox.client)?.isRunning == true { throw error }
+                // After a stream breaks, clients ask for the health and explain it themselves.
+                throw exchange.hasBegun ? Problem(.badGateway, "the sandbox has stopped") : Self.gone
             }
         } catch {
             if let rpc { return try await rpc.fail(error) }

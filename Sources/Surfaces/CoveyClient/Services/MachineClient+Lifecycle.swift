@@ -1,9 +1,25 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import CoveySystem
 internal import GRPCCore
 internal import SwiftProtobuf
 
 extension MachineClient {
+    /// Requests a fork or a snapshot once the VM's earlier ones have finished.
+    package func inTurn<T: Sendable>(_ id: MachineID, _ request: @escaping @Sendable () async throws -> T) async throws
+        -> T
+    {
+        try await withDeadline(.seconds(300), "waiting for other forks of the VM") {
+            while true {
+                do { return try await request() } catch let error as CoveyError
+                    where error.code == .conflict && error.retryable
+                {
+                    _ = try await watchUntil(id) { $0.pendingFork == nil }
+                }
+            }
+        }
+    }
+
     /// Asks for its CPUs to be stopped.
     package func pause(
         _ name: String, requestID: String = CoveyClient.requestID()

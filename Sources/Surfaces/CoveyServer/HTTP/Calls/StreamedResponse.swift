@@ -34,7 +34,9 @@ struct StreamedResponse: Sendable {
             let chunk = try chunk(message)
             let stream = chunk.stream == .stderr ? "stderr" : chunk.stream == .console ? "console" : "stdout"
             let text = decoders.withLock { $0[stream, default: UTF8Chunks()].decode(chunk.data) }
-            return text.isEmpty ? [] : [["stream": .text(stream), "text": .text(text)]]
+            var event: PrintedValue = ["stream": .text(stream), "text": .text(text)]
+            if chunk.hasTime { event["time"] = .text("\(try Timestamp(chunk.time))") }
+            return text.isEmpty ? [] : [event]
         }
     }
 
