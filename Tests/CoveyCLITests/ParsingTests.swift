@@ -15,7 +15,7 @@ import Testing
         ["vm", "kill", "web"], ["vm", "restart", "web"], ["vm", "rm", "web"], ["vm", "ls"], ["vm", "inspect", "web"],
         ["vm", "wait", "web", "--for", "ready"], ["vm", "timeline", "web"], ["vm", "explain", "web"], ["image", "ls"],
         ["image", "build", "debian"], ["image", "pull", "alpine"], ["image", "history", "alpine"],
-        ["build", "-t", "app", "."], ["image", "push", "app"], ["docker", "env"],
+        ["build", "-t", "app", "."], ["image", "push", "app"], ["docker", "env"], ["e2b", "env"], ["mcp"],
         ["image", "export", "alpine", "alpine.tar"], ["image", "import", "alpine.tar"],
         ["registry", "login", "localhost:5000"], ["registry", "logout", "localhost:5000"],
         ["image", "tag", "debian", "base"], ["image", "prune", "--all", "--dry-run"], ["system", "df"],
@@ -112,7 +112,7 @@ import Testing
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
-                    "role", "task", "docker",
+                    "role", "task", "docker", "e2b",
                 ]
                 .contains(
                     words[0])

@@ -52,8 +52,10 @@ import Testing
             }
             let pid = try await fixture.client.spawn(request).identity.pid
             try await eventually("sleep runs") { try status(pid, "Name") == "sleep" }
-            let open = try listFolder("/proc/\(pid)/fd").compactMap { Int32($0) }.sorted()
-            #expect(open == ([0, 1, 2] + numbers).sorted())
+            // The loader has a library open for a moment.
+            try await eventually("only these are open") {
+                try listFolder("/proc/\(pid)/fd").compactMap { Int32($0) }.sorted() == ([0, 1, 2] + numbers).sorted()
+            }
             for number in numbers {
                 #expect(try linkTarget("/proc/\(pid)/fd/\(number)") == "\(fixture.folder)/file-\(number)")
             }

@@ -37,12 +37,14 @@ import Testing
     /// The files that ask for the end of a VM, and the way that each takes; nil if its VMs have no writable storage.
     static let callers: [String: Way?] = [
         "VirtualMachineService": .stop, "VirtualMachineService+Life": .suspend, "HostShutdown": .hostShutdown,
-        "OperationsHook": .cancelledStart, "ExpiryHook": .expiry, "IdleHook": .idleStop, "ReservationHook": .preemption,
+        "OperationsHook": .cancelledStart, "MachineLife": .expiry, "IdleHook": .idleStop,
+        "ReservationHook": .preemption,
         "MigrationJob": .restart, "AttemptHook": .taskExit, "TaskSteps": .taskCancel,
         "CommandExecHook": .gracefulRemoval, "StackApplication": .gracefulRemoval,
         "WorkspaceCloseCommand": .gracefulRemoval, "WorkspaceOpening": .forcedRemoval,
         "VMRemoveCommand": .forcedRemoval, "MachineRun": .forcedRemoval, "VMKillCommand": .kill, "VMStopCommand": .stop,
         "VMRestartCommand": .stop, "ContainerRoutes": .forcedRemoval, "LifecycleRoutes": .stop,
+        "Sandbox+Life": .stop, "ControlCall": .forcedRemoval, "Sandboxes": .forcedRemoval,
         // Copies of a snapshot or a fork.
         "PoolController": nil, "ForkCopies": nil, "MachineRun+Pool": nil,
         // VMs without a run.

@@ -1,3 +1,4 @@
+import CoveyGuestProtocol
 import CoveyModel
 import CoveyNetwork
 import CoveyServer
@@ -55,6 +56,9 @@ final class FakeGateway: NodeGateway {
         output: @escaping @Sendable (MachineStreamOutput) async throws -> Void
     ) async throws {
         state.withLock { $0.streams.append(purpose) }
+        if case .files = purpose {
+            return try await output(.bytes(GuestFileReply.entry(FileEntry(path: "/a", kind: .file)).frame))
+        }
         if case .dial(.port(9)) = purpose { throw CoveyError(.unavailable, "port 9 has no listener") }
         if case .pack(let wish) = purpose { try await output(.bytes(Array(wish.path.utf8))) }
         while let bytes = try await input() { try await output(.bytes(bytes)) }

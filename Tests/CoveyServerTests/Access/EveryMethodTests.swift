@@ -26,6 +26,7 @@ struct EveryMethodTests {
     private static let forAnyCredential = forAnybody.union([
         "Health/Watch", "ServerReflection/ServerReflectionInfo", "Monitoring/Version", "Auth/WhoAmI", "Auth/Login",
         "Auth/CanI", "Auth/GetCA", "Auth/ListPermissions", "Auth/CreateLoginURL", "Auth/Logout", "Auth/Exchange",
+        "Auth/OpenListener",
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
@@ -49,7 +50,7 @@ struct EveryMethodTests {
             return allows("stranger", method) || workloads.contains(service) && reads
                 || ["Tenants/Get", "Nodes/Explain", "Monitoring/MachineHistory"].contains(path)
         case "operator":
-            return allows("viewer", method)
+            return allows("viewer", method) || service == "Files"
                 || workloads.contains(service) && !["Share", "ImportSnapshot"].contains(method.name)
         case "admin":
             return allows("operator", method) || ["Tokens", "Roles"].contains(service) || path == "Audit/List"

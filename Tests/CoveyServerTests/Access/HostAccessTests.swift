@@ -32,6 +32,12 @@ struct HostAccessTests {
         ("Shells/Open", .uses(["start.name=job&start.publicKeys=ssh-ed25519 AAAA"])),
         ("Streams/Pack", .uses(["name=job&path=/src"])),
         ("Streams/Unpack", .uses(["start.name=job&start.path=/src"])),
+        ("Files/Stat Files/List Files/Read Files/MakeDirectory Files/Remove", .uses(["name=job&path=/src"])),
+        ("Files/Watch Files/CreateWatcher", .uses(["name=job&path=/src"])),
+        ("Files/Write", .uses(["start.name=job&start.path=/src"])),
+        ("Files/Move", .uses(["name=job&path=/src&destination=/b"])),
+        ("Files/ReadWatcher Files/DeleteWatcher", .uses(["name=job&id=01a2c379-20d9-71ab-ab9a-cca9061c23bb"])),
+        ("VirtualMachines/WriteExec", .uses(["name=job&exec=main&input.signal=1"])),
         ("Streams/Dial", .uses(["start.name=job&start.port=80"])),
         ("VirtualMachines/SignalExec", .uses(["name=job&exec=main"])),
         ("VirtualMachines/Logs Tasks/Logs Tasks/Retry Snapshots/Export Pools/Take", .uses(["name=job"])),
@@ -94,7 +100,7 @@ struct HostAccessTests {
             Cluster/DeleteToken Tenants/Create Tenants/Get Tenants/List Tenants/Delete Tenants/SetQuota \
             Tenants/SetReach Auth/WhoAmI Auth/Login Auth/CanI Auth/ListPermissions Auth/CreateLoginURL Auth/GetCA \
             Auth/RotateCA Tokens/Create Tokens/List Tokens/Delete Roles/Create Roles/List Roles/Delete Roles/Grant \
-            Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify
+            Roles/Revoke Monitoring/RecoverLeak Auth/Logout Auth/Exchange Audit/List Audit/Verify Auth/OpenListener
             """, .unrelated
         ),
     ]
