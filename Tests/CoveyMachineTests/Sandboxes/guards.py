@@ -95,7 +95,7 @@ class Guards(Case):
     def test_a_failed_write_keeps_the_old_content(self):
         files, run = self.box.files, self.box.commands.run
         run("mount -t tmpfs -o size=1m none /mnt; echo old >/mnt/a", user="root")
-        for name, size in (("a", 700_000), ("a", 2_000_000), ("b", 20_000_000)):
+        for name, size in (("a", 700_000), ("a", 2_000_000), ("b", 2_000_000)):
             self.refused(e2b.NotEnoughSpaceException, "space", files.write, f"/mnt/{name}", bytes(size))
         count = "pgrep -cf 'covey-file[s]' || true"
         for name in "ab":

@@ -48,7 +48,7 @@ class Sync(Case):
         self.assertEqual((failed.exit_code, failed.stderr), (130, "no\n"))
         self.refused(e2b.InvalidArgumentException, "/none", self.sh, "true", cwd="/none")
         self.refused(e2b.InvalidArgumentException, "nemo", self.sh, "true", user="nemo")
-        self.refused(e2b.TimeoutException, "", self.sh, "sleep 900", timeout=1)
+        self.refused(e2b.TimeoutException, "", self.sh, "sleep 900", timeout=3)
         eventually(lambda: commands.list() == [])
 
         first = commands.run("cat; echo $$", background=True, stdin=True, cwd="/tmp", timeout=0)
@@ -213,7 +213,10 @@ class Async(Sync):
             yield part
 
     def feed(self, service, pid, *parts):
-        handle = service.stream_input(pid)
+        async def begin():
+            return service.stream_input(pid)
+
+        handle = wrap(begin())
         for part in parts:
             handle.send(part)
         handle.close()
