@@ -83,8 +83,9 @@ struct ClusterTests {
             parts[part] = String(parts[part].reversed())
             return parts.joined(separator: ".")
         }
-        let brief = try await a.succeed("cluster", "token", "create", "-q", "--ttl", "1s").lines.joined()
         let revoked = try await a.succeed("cluster", "token", "create", "-q").lines.joined()
+        // Last, because creating a token removes those that have expired.
+        let brief = try await a.succeed("cluster", "token", "create", "-q", "--ttl", "1s").lines.joined()
         try await a.succeed("cluster", "token", "rm", String(revoked.split(separator: ".")[1]))
         refuses(try await b.join(revoked), 6, "revoked")
         refuses(try await b.join(String(token.prefix(60))), 2, "incomplete")
