@@ -9,14 +9,16 @@ enum MethodCoverage {
             "they act inside a guest; the write step stands for them",
             """
             VirtualMachines/Exec VirtualMachines/Attach VirtualMachines/SignalExec Consoles/Open Shells/Open
-            Streams/Unpack Streams/Dial
+            Streams/Unpack Streams/Dial VirtualMachines/WriteExec Files/Write Files/MakeDirectory
+            Files/Move Files/Remove
             """
         ),
         (
             "they only read",
             """
             VirtualMachines/Logs Streams/Pack Registries/Export Registries/CheckLogin Snapshots/Export Tasks/Logs
-            Tasks/Download System/RecentLog Registries/Push
+            Tasks/Download System/RecentLog Registries/Push Files/Stat Files/List Files/Read Files/Watch
+            Files/CreateWatcher Files/ReadWatcher Files/DeleteWatcher
             """
         ),
         (
