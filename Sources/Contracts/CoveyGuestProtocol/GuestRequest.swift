@@ -72,7 +72,7 @@ package struct GuestGoingOn: Hashable, Sendable {
 ///
 /// The machine takes it on in this order: the clock and what is random; name and interfaces, and open TCP connections
 /// whose address is gone are reset; machine id, and host keys of the image's own ssh server; whatever a host had opened
-/// (attached execs, attachments, streams) is cut off, and the output of the other programs begins anew at
+/// (attached execs, attachments, streams) is cut off, and the output of the other programs restarts at
 /// offset 0; then the executable files of `/etc/covey/fork.d` run, one after another in the order of their names, with
 /// `COVEY_HOSTNAME` and `COVEY_MACHINE_ID`, for at most 5 seconds in all. Only then its programs go on, and only then
 /// ``GuestRequest/goOn(_:)`` is answered, after at most 8 seconds. One of those files that fails, or is ended, is on the console and

@@ -19,7 +19,7 @@ struct SandboxKeys: Sendable {
         return (port, String(parts[1]))
     }
 
-    /// `s`, the key's id, 10 digits from the seed, and 10 of a signature. The ids of forks may go on with `-N`.
+    /// `s`, the key's id, 10 digits from the seed, and 10 of a signature. The ids of forks may end with `-N`.
     func newID(key: String, seed: String?) async throws -> String {
         let stem = try await "s" + key + sign("seed \(seed ?? CoveyClient.requestID())", key).prefix(10)
         return try await stem + sign("id \(stem)", key).prefix(10)

@@ -14,7 +14,7 @@ struct FileWatcher {
     let id: String
     private var socket: String { "\(Self.directory)/\(id)" }
 
-    /// Ends this process, and goes on in the background until the socket is removed or has not been used for an hour.
+    /// Ends this process, and runs in the background until the socket is removed or has not been used for an hour.
     func run(_ watch: DirectoryWatch) throws {
         try makeFolder(Self.directory)
         let listener = try listenUnix(socket)
