@@ -8,7 +8,7 @@ run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-st
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl dpkg-dev attr libcap2-bin curl
     etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
-    python3-protobuf chromium)
+    python3-protobuf python3-seccomp chromium)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }

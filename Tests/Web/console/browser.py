@@ -163,7 +163,7 @@ class BrowserTest(unittest.TestCase):
         cls.addClassCleanup(playwright.stop)
         expect.set_options(timeout=TIMEOUT)
         cls.browser = playwright.chromium.launch(
-            executable_path="/usr/bin/chromium",
+            executable_path=Path(__file__).with_name("chromium.py"),
             args=["--disable-background-networking", "--no-proxy-server", "--disable-gpu"],
         )
         cls.addClassCleanup(cls.browser.close)
