@@ -1,10 +1,9 @@
 internal import CoveyModel
+internal import CoveySystem
 internal import Glibc
 
 /// A file that is written before it has its name; without one it goes away with its owner, whatever ends that.
 final class NewFile {
-    // O_TMPFILE; source: asm-generic/fcntl.h.
-    private static let unnamed: Int32 = 0o20_200_000
 
     let descriptor: Int32
     private let parent: Int32
@@ -15,7 +14,7 @@ final class NewFile {
     init(in parent: Int32, _ path: [UInt8]) throws {
         self.parent = parent
         if access("/proc/self/fd", X_OK) == 0 {
-            let opened = openat(parent, ".", NewFile.unnamed | O_WRONLY | O_CLOEXEC, 0o600)
+            let opened = openat(parent, ".", OpenFlags.unnamed.rawValue | O_WRONLY | O_CLOEXEC, 0o600)
             if opened >= 0 {
                 descriptor = opened
                 name = nil

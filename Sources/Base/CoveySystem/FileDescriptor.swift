@@ -67,6 +67,8 @@ package struct OpenFlags: OptionSet, Sendable {
     package static let nonBlocking = OpenFlags(rawValue: O_NONBLOCK)
     /// `O_DIRECTORY`.
     package static let directory = OpenFlags(rawValue: O_DIRECTORY)
+    /// `O_TMPFILE`; source: asm-generic/fcntl.h.
+    package static let unnamed = OpenFlags(rawValue: 0o20_200_000)
     /// `O_NOFOLLOW`.
     package static let noFollow = OpenFlags(rawValue: O_NOFOLLOW)
 }

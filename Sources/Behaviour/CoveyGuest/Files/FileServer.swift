@@ -68,9 +68,11 @@ struct FileServer {
             result = owner.absolute(request.argument)
             try writer.makeDirectories(parentFolder(result))
             try check("rename", "\(path) to \(result)") { rename(path, result) }
+            try FileWriter.sync(parentFolder(result), parentFolder(path))
         case .remove:
             guard path != "/" else { throw CoveyError(.invalid, "the root directory cannot be removed") }
-            return try removeTree(path)
+            try removeTree(path)
+            return try FileWriter.sync(parentFolder(path))
         case .watch: return try DirectoryWatch(path, request, tree: tree).stream(to: output)
         case .createWatcher: return try FileWatcher(id: request.argument).run(DirectoryWatch(path, request, tree: tree))
         case .readWatcher: return try FileWatcher(id: request.argument).read(to: output)

@@ -5,9 +5,6 @@ internal import Glibc
 
 /// Creates files and directories for a user.
 struct FileWriter {
-    // O_TMPFILE; source: asm-generic/fcntl.h.
-    private static let unnamed = OpenFlags(rawValue: 0o20_200_000 | O_RDWR)
-
     let owner: Identity
 
     func makeDirectories(_ path: String) throws(SystemError) {
@@ -16,6 +13,20 @@ struct FileWriter {
         guard mkdir(path, 0o755) == 0 else { if errno == EEXIST { return } else { throw SystemError("mkdir", path) } }
         // A shared directory may not allow another owner.
         _ = lchown(path, owner.user, owner.group)
+        try Self.sync(path, parentFolder(path))
+    }
+
+    /// Writes files or directories to their disk.
+    static func sync(_ paths: String...) throws(SystemError) {
+        for path in paths {
+            do throws(SystemError) {
+                let file = try openFile(path, [.readOnly, .nonBlocking])
+                try check("fsync", path) { fsync(file.raw) }
+            } catch {
+                // /proc and /sys have no disk, and some of their files cannot be read.
+                guard [ENOENT, EINVAL, EROFS, EACCES].contains(error.errno) else { throw error }
+            }
+        }
     }
 
     /// Writes what `next` returns until that is empty. An existing file keeps its owner, mode and links.
@@ -45,6 +56,7 @@ struct FileWriter {
         for (name, value) in attributes {
             try check("setxattr", path) { setxattr(path, name, value, value.utf8.count, 0) }
         }
+        try Self.sync(path, parentFolder(path))
     }
 
     /// The old content stays until the new has arrived and there is room for it.
@@ -68,8 +80,8 @@ struct FileWriter {
 
     private func makeSpool(beside path: String) throws(SystemError) -> Int32 {
         for directory in [parentFolder(path), "/"] {
-            if let file = try? openFile(directory, Self.unnamed).release() { return file }
+            if let file = try? openFile(directory, [.unnamed, .readWrite]).release() { return file }
         }
-        return try openFile("/dev", Self.unnamed).release()
+        return try openFile("/dev", [.unnamed, .readWrite]).release()
     }
 }
