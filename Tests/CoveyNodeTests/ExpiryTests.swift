@@ -45,6 +45,26 @@ import Testing
         }
     }
 
+    @Test("a suspend that fails at expiry is tried again")
+    func retried() async throws {
+        try await Rig.with { rig in
+            let time = ManualTime()
+            try rig.start(clock: time.node)
+            let (machine, created) = try await rig.create("web") {
+                ($0.expiresAt, $0.onExpiry) = (time.at(.seconds(100)), .suspend)
+            }
+            _ = try await rig.wait(created)
+            rig.host.fail("save", times: 1, with: CoveyError(.failure, "no space left"))
+            await time.reach(.seconds(100))
+            let id = machine.metadata.id
+            let running = try await rig.wait(id, "extended") { $0?.spec.expiresAt == time.at(.seconds(400)) }
+            #expect(running?.spec.wanted == .running)
+            await time.reach(.seconds(400))
+            let down = try await rig.wait(id, "down") { $0?.status.phase == .stopped }
+            #expect(down?.status.suspended != nil && down?.spec.expiresAt == nil)
+        }
+    }
+
     @Test("a time that is over while no daemon runs is carried out by the next one, also for a machine that is stopped")
     func meanwhile() async throws {
         try await Rig.with { rig in

@@ -37,7 +37,7 @@ function fields(vm) {
       hint: `It has ${Object.keys(spec.environment).sort().join(", ") || "none"}.`,
     },
     { name: "egress", label: "Egress policy", value: spec.egress, placeholder: "that of its networks" },
-    { name: "ttl", label: "Delete after", placeholder: "unchanged, never, or such as 2h", ...period },
+    { name: "ttl", label: "Time to live", placeholder: "unchanged, never, or such as 2h", ...period },
     { name: "idleStop", label: "Stop when idle for", value: idleStop, placeholder: "never", ...period },
     { name: "startAtBoot", label: "Start it when its host boots", type: "checkbox", value: spec.startAtBoot },
     { name: "protected", label: "Protect it from deletion", type: "checkbox", value: spec.protected },

@@ -13,6 +13,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     }
 
     var isBusy: Bool { !operations.isEmpty }
+    var hasSuspend: Bool { operations.values.contains { $0.spec.kind == .suspendMachine } }
     private var run: RunStateMachine? { vm.run?.state }
 
     func handle(_ message: any WorkerMessage) async throws {

@@ -7,6 +7,8 @@ internal import Logging
 
 /// Lets a VM keep running after a suspend, fork or snapshot has failed, and reports the failure.
 struct SaveRollback {
+    private static let expiryRetry = Duration.seconds(300)
+
     let vm: MachineContext
     let saved: SavedMemory
     let templates: Templates
@@ -41,7 +43,12 @@ struct SaveRollback {
         // During a host shutdown, the VM is stopped instead.
         if machine.spec.hold != nil { return }
         try await operations.refresh()
-        try await vm.store.updateSpec { $0.cancelSuspend() }
+        // Only an expiry suspends without an operation. It has removed the TTL, so the VM would run without a limit.
+        let retry = operations.hasSuspend ? nil : vm.clock.now().advanced(by: Self.expiryRetry)
+        try await vm.store.updateSpec { spec in
+            if spec.endsSuspended, spec.onExpiry == .suspend { spec.expiresAt = spec.expiresAt ?? retry }
+            spec.cancelSuspend()
+        }
     }
 
     /// Resumes the guest in its VMM, and discards its own saved memory.
