@@ -51,9 +51,7 @@ struct SSHSettings: Hashable, Sendable {
         let plain = word.utf8.allSatisfy {
             (48...57).contains($0) || (65...90).contains($0) || (97...122).contains($0) || "-_./:".utf8.contains($0)
         }
-        return plain
-            ? word
-            : "'" + word.split(separator: "'", omittingEmptySubsequences: false).joined(separator: #"'\''"#) + "'"
+        return plain ? word : word.shellQuoted
     }
 
     /// A word for ssh itself.

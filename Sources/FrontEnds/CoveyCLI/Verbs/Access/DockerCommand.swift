@@ -35,6 +35,6 @@ struct DockerEnvCommand: ClientVerb {
         }
         let host = "unix://\(socket)"
         try global.printed.mutated(
-            ["DOCKER_HOST": host], name: "export DOCKER_HOST='\(host.replacing("'", with: #"'\''"#))'")
+            ["DOCKER_HOST": host], name: "export DOCKER_HOST=\(host.shellQuoted)")
     }
 }

@@ -47,7 +47,7 @@ struct E2BEnvCommand: ClientVerb {
             return try global.printed.mutated(variables, name: "")
         }
         for (name, value) in variables.sorted(by: <) {
-            try global.printed.mutated(variables, name: "export \(name)='\(value.replacing("'", with: #"'\''"#))'")
+            try global.printed.mutated(variables, name: "export \(name)=\(value.shellQuoted)")
         }
     }
 
