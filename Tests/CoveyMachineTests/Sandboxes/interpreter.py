@@ -8,9 +8,10 @@ from support import Blocking, Case, uncalled
 
 CHARTS = """
 import matplotlib.pyplot as plt, pandas
-_, (a, b, c, d) = plt.subplots(1, 4)
+_, (a, b, c, d, e, f) = plt.subplots(1, 6)
 a.plot([1, 2], [3, 4], label="up"); a.set_xlabel("Time (s)")
 b.bar(["x", "y"], [5, 6]); c.pie([1, 3], labels=["p", "q"]); d.scatter([7], [8])
+e.boxplot([1, 2, 3, 4, 99]); f.plot(pandas.to_datetime(["2020-01-02", "2020-01-03"]), ["low", "high"])
 plt.show()
 pandas.DataFrame({"n": [1, None]})
 """
@@ -31,10 +32,12 @@ class Sync(Case):
 
         picture, table = box.run_code(CHARTS).results
         self.assertEqual(base64.b64decode(picture.png)[1:4], b"PNG")
-        line, bar, pie, dots = picture.chart.elements
+        line, bar, pie, dots, spread, dates = picture.chart.elements
         self.assertEqual((line.x_unit, line.elements[0].points), ("s", [(1, 3), (2, 4)]))
         self.assertEqual([(one.label, one.value) for one in bar.elements], [("x", 5), ("y", 6)])
         self.assertEqual((pie.elements[0].angle, dots.elements[0].points), (90, [(7, 8)]))
+        self.assertEqual([(one.min, one.median, one.max, one.outliers) for one in spread.elements], [(1, 3, 4, [99])])
+        self.assertEqual(dates.elements[0].points[1], ("2020-01-03T00:00:00+00:00", "high"))
         self.assertEqual(table.data, {"n": [1, None]})
 
         self.assertEqual(self.keep(box.fork()[0]).run_code("x += 1; x").text, "21")

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import sys
 from typing import Any
 
 from IPython import get_ipython  # type: ignore[import-not-found]
@@ -16,6 +17,40 @@ shell = get_ipython()
 def label(artist: Any, number: int) -> str:
     text = str(artist.get_label())
     return f"Group {number}" if text.startswith("_") else text
+
+
+def scale(axis: Any) -> str:
+    formatter = type(axis.get_major_formatter()).__module__
+    return {"matplotlib.dates": "datetime", "matplotlib.category": "categorical"}.get(formatter, str(axis.get_scale()))
+
+
+def values(axis: Any, numbers: Any) -> list[Any]:
+    """What positions on an axis stand for."""
+    if scale(axis) == "datetime":
+        return [date.isoformat() for date in sys.modules["matplotlib.dates"].num2date(numbers)]
+    if scale(axis) == "categorical":
+        return list(axis.get_major_formatter().format_ticks(numbers))
+    return [float(number) for number in numbers]
+
+
+def boxes(axes: Any, side: int) -> list[Json]:
+    """A box plot draws two whiskers, two caps and a median for each box, and then perhaps its mean and outliers."""
+    axis, found = (axes.xaxis, axes.yaxis)[side], []
+    names = dict(zip(axis.get_ticklocs(), (text.get_text() for text in axis.get_ticklabels())))
+    lines = list(axes.lines)
+    for start in range(len(lines) - 4):
+        parts = [line.get_xydata() for line in lines[start : start + 5]]
+        if any(len(part) != 2 for part in parts):
+            continue
+        position, *others = {*parts[0][:, side], *parts[1][:, side]}
+        (first, least), (third, most), low, high, (median, _) = (part[:, 1 - side].tolist() for part in parts)
+        if others or low != [least] * 2 or high != [most] * 2:
+            continue
+        dots = [line for line in lines[start + 5 : start + 7] if line.get_linestyle() == "None"]
+        outliers = [v for line in dots[-1:] for v in line.get_xydata()[:, 1 - side].tolist() if not least <= v <= most]
+        box = {"min": least, "first_quartile": first, "median": median, "third_quartile": third, "max": most}
+        found.append({"label": names.get(position, f"{position:g}"), "outliers": outliers, **box})
+    return found
 
 
 def bars(axes: Any, groups: list[Any]) -> list[Json]:
@@ -37,11 +72,15 @@ def elements(axes: Any) -> tuple[str, list[Json]]:
         return "pie", [{"label": w.get_label(), "angle": float(w.theta2 - w.theta1), "radius": w.r} for w in wedges]
     if groups := [group for group in axes.containers if type(group).__name__ == "BarContainer"]:
         return "bar", bars(axes, groups)
+    if found := boxes(axes, 0) or boxes(axes, 1):
+        return "box_and_whisker", found
     dots = [(one, one.get_offsets()) for one in axes.collections if type(one).__name__ == "PathCollection"]
     series = dots or [(line, line.get_xydata()) for line in axes.lines]
     if not 0 < sum(len(points) for _, points in series) <= MOST_VALUES:
         return "unknown", []
-    found = [{"label": label(one, number), "points": points.tolist()} for number, (one, points) in enumerate(series)]
+    for number, (one, points) in enumerate(series):
+        pairs = zip(values(axes.xaxis, points[:, 0]), values(axes.yaxis, points[:, 1]))
+        found.append({"label": label(one, number), "points": list(pairs)})
     return "scatter" if dots else "line", found
 
 
@@ -52,8 +91,8 @@ def chart(axes: Any) -> Json:
         unit = re.search(r"[(\[](.+)[)\]]$", axis.get_label_text())
         result[f"{name}_label"] = axis.get_label_text() or None
         result[f"{name}_unit"] = unit and unit[1]
-        result[f"{name}_scale"] = axis.get_scale()
-        result[f"{name}_ticks"] = [float(tick) for tick in axis.get_ticklocs()]
+        result[f"{name}_scale"] = scale(axis)
+        result[f"{name}_ticks"] = values(axis, axis.get_ticklocs())
         result[f"{name}_tick_labels"] = [text.get_text() for text in axis.get_ticklabels()]
     return result
 
@@ -80,7 +119,7 @@ class DataFormatter(BaseFormatter):  # type: ignore[misc]
         try:
             # JSON has no NaN and no dates.
             return json.loads(json.dumps(self.describe(value), default=str), parse_constant=lambda _: None)
-        except (AttributeError, TypeError, ValueError):
+        except (AttributeError, OverflowError, TypeError, ValueError):
             # The result still has its picture or text.
             return None
 
