@@ -20,7 +20,7 @@ import Testing
                 [.task],
                 "file user-data network publish network-limit hostname ssh-key ulimit sysctl no-init stop-signal"
             ),
-            ([.task], "cluster-port cpu-limit read-only add-host"),
+            ([.task], "cluster-port cpu-limit read-only add-host isolated"),
             ([.task], "stop-timeout cold description node node-label tolerate strategy spread colocate"),
             ([], "restart ready health health-period health-timeout health-start-period health-failures"),
             ([], "health-successes health-action idle-stop start-at-boot on-host-shutdown no-start protect"),

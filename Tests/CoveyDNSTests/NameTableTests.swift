@@ -87,6 +87,20 @@ extension NameTable {
         #expect(try table.addresses("vm", .soa, asker) == ["other"])
     }
 
+    @Test("an isolated VM learns no other VM's name or address")
+    func isolatedVM() throws {
+        var fixture = Fixture()
+        let net = try fixture.network(1)
+        let asker = Asker.interface(try fixture.machine("box", net, "10.9.1.10"), net)
+        try fixture.machine("db", net, "10.9.1.11")
+        fixture.state.interfaces[0].isIsolated = true
+        fixture.state.interfaces[1].aliases = ["sql"]
+        #expect(try fixture.table.addresses("box.vm", asker) == ["10.9.1.10"])
+        for name in ["db.vm", "db.default.vm", "sql.vm", "11.1.9.10.in-addr.arpa"] {
+            #expect(try fixture.table.addresses(name, .any, asker) == nil, "\(name)")
+        }
+    }
+
     @Test("the gateway is host.vm and gateway.vm, also for machines with these names")
     func gateway() throws {
         var fixture = Fixture()

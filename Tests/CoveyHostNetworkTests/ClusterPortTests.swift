@@ -15,7 +15,7 @@ import Testing
         let relays = [ClusterPorts.Relay(.fresh()), ClusterPorts.Relay(.fresh())]
         static let addresses = ["198.51.100.1", "198.51.100.2"]
 
-        static func with(_ body: @escaping @Sendable (Pair) async throws -> Void) async throws {
+        static func with(isolated: Bool = false, _ body: @escaping @Sendable (Pair) async throws -> Void) async throws {
             try await Host.with { first in
                 try await Host.with { second in
                     try await first.namespace.run {
@@ -28,7 +28,8 @@ import Testing
                         try netlink.setUp("peer1", addresses[1])
                     }
                     let network = try first.makeNetwork(1, egress: .closed)
-                    let interfaces = [try network.makeInterface(2), try network.makeInterface(3)]
+                    var interfaces = [try network.makeInterface(2), try network.makeInterface(3)]
+                    interfaces[1].isIsolated = isolated
                     try await body(Pair(hosts: [first, second], network: network, interfaces: interfaces))
                 }
             }
@@ -62,23 +63,30 @@ import Testing
         try await Client.connect(from: from, address, port, transport).ask("x")
     }
 
-    @Test("Every node forwards TCP and UDP, IPv4 and IPv6, and an open connection outlasts its VM's selection")
-    func forwarding() async throws {
-        try await Pair.with { pair in
+    @Test(
+        "Every node forwards TCP and UDP, IPv4 and IPv6, and an open connection outlasts its VM's selection",
+        arguments: [false, true])
+    func forwarding(isolated: Bool) async throws {
+        try await Pair.with(isolated: isolated) { pair in
             let ports = ["0.0.0.0:8080:80", "0.0.0.0:8080:80/udp", "[::]:8080:80", "9090:80"]
             try await pair.carry(ports, selected: [1])
             let machine = try await Machine(pair.interfaces[1], pair.network, on: pair.hosts[1])
+            try await withServer(in: machine.namespace, 80, on: "fd00:1::3") { _ in
+                for (host, relay) in zip(pair.hosts, pair.relays) {
+                    let answer = try await ask(host.world, Host.inside6, 8080)
+                    #expect(answer == "\(relay.address6) x")
+                }
+            }
             try await withServer(in: machine.namespace, 80) { _ in
                 for (host, relay) in zip(pair.hosts, pair.relays) {
                     #expect(try await ask(host.world, Host.inside, 8080) == "\(relay.address) x")
                     #expect(try await ask(host.world, Host.inside, 8080, .udp) == "\(relay.address) x")
-                    try await withServer(in: machine.namespace, 80, on: "fd00:1::3") { _ in
-                        let answer = try await ask(host.world, Host.inside6, 8080)
-                        #expect(answer == "\(relay.address6) x")
-                    }
                     #expect(try await ask(host.namespace, "127.0.0.1", 9090) == "\(relay.address) x")
                     await #expect(throws: SystemError.self) { try await ask(host.world, Host.inside, 9090) }
                 }
+                let neighbour = try await Machine(pair.interfaces[0], pair.network, on: pair.hosts[0])
+                let direct = try? await ask(neighbour.namespace, "10.1.0.3", 80)
+                #expect(direct == (isolated ? nil : "\(neighbour.interface.address) x"))
                 let open = try await Client.connect(from: pair.hosts[0].world, Host.inside, 8080)
                 try await pair.carry(ports, selected: [])
                 #expect(try await open.ask("y") == "\(pair.relays[0].address) y")

@@ -29,7 +29,7 @@ import Testing
             let network = try host.makeNetwork(1)
             let all = try (2...5).map { try network.makeInterface($0) }
             var reused = try network.makeInterface(9)
-            reused.address = all[3].address
+            (reused.address, reused.isIsolated) = (all[3].address, true)
             let published = [
                 [try all[0].publishing("8080:80", "0.0.0.0:8081:80", "53:53/udp"), all[1]],
                 // One of the two ways to port 80 goes, and a host port moves to another VM.
@@ -82,7 +82,7 @@ import Testing
 }
 
 extension HostedInterface {
-    fileprivate func publishing(_ texts: String...) throws -> HostedInterface {
+    func publishing(_ texts: String...) throws -> HostedInterface {
         var copy = self
         copy.ports = try texts.flatMap { try #require(PublishedPort.list($0)) }
         return copy

@@ -57,7 +57,7 @@ package struct NameTable: Sendable {
     /// The networks of each VM, which asks about all of them through its first.
     private var memberships: [MachineID: Set<NetworkID>] = [:]
     private var byAddress: [IPAddress: [Entry]] = [:]
-    private var byInterface: [InterfaceKey: (tenant: String, egress: EgressPolicy)] = [:]
+    private var byInterface: [InterfaceKey: (tenant: String, egress: EgressPolicy, isIsolated: Bool)] = [:]
     /// Who sends from an address, within a network.
     private var sources: [NetworkID: [IPAddress: InterfaceKey]] = [:]
 
@@ -98,7 +98,9 @@ package struct NameTable: Sendable {
                 sources[interface.network, default: [:]][address] = interface.key
             }
             sources[interface.network, default: [:]][.v6(.linkLocal(interface.mac))] = interface.key
-            byInterface[interface.key] = (interface.tenant, interface.egress ?? network.spec.egress)
+            byInterface[interface.key] = (
+                interface.tenant, interface.egress ?? network.spec.egress, interface.isIsolated
+            )
         }
     }
 
@@ -140,8 +142,8 @@ package struct NameTable: Sendable {
     private func aliased(_ name: DNSName, _ asker: Asker) -> [IPAddress]? {
         guard !byAlias.isEmpty else { return nil }
         let labels = name.labels.dropLast(name.isWithin(Self.domain) ? 1 : 0)
-        let entries =
-            byAlias[String(decoding: Array(labels.joined(separator: [UInt8(ascii: ".")])), as: UTF8.self)] ?? []
+        let alias = String(decoding: Array(labels.joined(separator: [UInt8(ascii: ".")])), as: UTF8.self)
+        let entries = (byAlias[alias] ?? []).filter { sees(asker, $0) }
         let near = entries.filter { $0.network == asker.network }
         let seen = near.isEmpty ? entries.filter { isMember(asker, of: $0.network) } : near
         return seen.isEmpty ? nil : seen.flatMap(\.addresses)
@@ -160,7 +162,7 @@ package struct NameTable: Sendable {
             if Self.hostLabels.contains(labels[0]) { return records(question, gateway(asker)) }
             if let seen = seen(labels[0], tenant(asker), asker) { return records(question, seen) }
             // A tenant's name is a place in the tree as long as it holds a machine that is seen.
-            let holdsSome = machines[labels[0]]?.values.contains { $0.contains { sees(asker, $0.network) } } == true
+            let holdsSome = machines[labels[0]]?.values.contains { $0.contains { sees(asker, $0) } } == true
             return holdsSome ? .records([]) : .absent
         case 3:
             return seen(labels[0], labels[1], asker).map { records(question, $0) } ?? .absent
@@ -172,7 +174,7 @@ package struct NameTable: Sendable {
         let owner: DNSName?
         if let network = asker.network, let hosted = networks[network], hosted.has(gateway: address) {
             owner = DNSName("host.vm")
-        } else if let entry = byAddress[address]?.first(where: { sees(asker, $0.network) }) {
+        } else if let entry = byAddress[address]?.first(where: { sees(asker, $0) }) {
             let text = entry.tenant == tenant(asker) ? "\(entry.name).vm" : "\(entry.name).\(entry.tenant).vm"
             owner = DNSName(text)
         } else {
@@ -189,14 +191,18 @@ package struct NameTable: Sendable {
     /// The addresses of a machine that an asker sees: those on the asker's own network where there are any. Nil where it
     /// sees none.
     private func seen(_ name: String, _ tenant: String, _ asker: Asker) -> [IPAddress]? {
-        guard let entries = machines[tenant]?[name] else { return nil }
+        guard let entries = machines[tenant]?[name]?.filter({ sees(asker, $0) }) else { return nil }
         let near = entries.filter { $0.network == asker.network }
-        let seen = near.isEmpty ? entries.filter { sees(asker, $0.network) } : near
+        let seen = near.isEmpty ? entries : near
         return seen.isEmpty ? nil : seen.flatMap(\.addresses)
     }
 
-    private func sees(_ asker: Asker, _ network: NetworkID) -> Bool {
+    private func sees(_ asker: Asker, _ entry: Entry) -> Bool {
         guard let own = asker.network else { return true }
+        if case .interface(let key, _) = asker, byInterface[key]?.isIsolated == true {
+            return entry.key.machine == key.machine
+        }
+        let network = entry.network
         if own == network || isMember(asker, of: network) { return true }
         guard let mine = networks[own], let other = networks[network] else { return false }
         return !mine.spec.isolated && !other.spec.isolated

@@ -84,6 +84,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var receives: TrafficLimit?
     /// Whether its tap stays down and off the bridge: what runs in the machine still has the addresses of another one.
     package var isApart = false
+    /// Whether traffic to and from other VMs is blocked.
+    package var isIsolated = false
     /// More DNS names, seen from its network.
     package var aliases: [String]
 

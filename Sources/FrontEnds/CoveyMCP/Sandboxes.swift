@@ -73,7 +73,8 @@ actor Sandboxes {
         let vm = try find(name).vm
         guard checkpoints[name, default: []].count < Self.mostCheckpoints else {
             throw CoveyError(
-                .exhausted, "a sandbox has at most \(Self.mostCheckpoints) checkpoints", remedy: "go on in a fork")
+                .exhausted, "a sandbox has at most \(Self.mostCheckpoints) checkpoints",
+                remedy: "fork the sandbox, and use the copy")
         }
         let snapshot = try await client.operations.complete(
             client.machines.inTurn(machine(name).metadata.id) { [client] in

@@ -18,8 +18,12 @@ class Echo(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(f"{self.path} {self.headers['E2B-Traffic-Access-Token']} ".encode())
         self.wfile.write(self.rfile.read(4 if self.headers["Upgrade"] else int(self.headers["Content-Length"] or 0)))
-ThreadingTCPServer(("127.0.0.1", 8000), Echo).serve_forever()
+ThreadingTCPServer(("", 8000), Echo).serve_forever()
 """
+
+
+def failed_logins():
+    return covey("audit", "ls", "--denied").count("unauthenticated")
 
 
 class Guards(Case):
@@ -49,7 +53,7 @@ class Guards(Case):
         self.assertRegex(covey("audit", "ls"), rf"token:\S*e2b-.*Exec.*{box.sandbox_id}")
 
     def test_tokens(self):
-        box = self.box
+        box, before = self.box, failed_logins()
         wrong = [{"E2b-Sandbox-Id": box.sandbox_id + "-1"}, {"X-Access-Token": box.traffic_access_token}]
         self.assertEqual([request("/health", envd(box) | more)[0] for more in [{}, *wrong]], [204, 401, 401])
         self.assertEqual(request("/v1/vms", {"Authorization": f"Bearer {box._envd_access_token}"})[0], 401)
@@ -60,6 +64,7 @@ class Guards(Case):
         self.assertEqual(request(url, method="POST", body=b"")[0], 401)
         for bad in (url.replace("passwd", "shadow"), box.download_url("/etc/passwd", use_signature_expiration=-5)):
             self.assertEqual(request(bad)[0], 401)
+        self.assertGreaterEqual(failed_logins() - before, 7)
 
     def test_ports(self):
         status, body, headers = request("/v1/vms?a=%ff", self.host, body=b"x" * 300_000)
@@ -81,16 +86,23 @@ class Guards(Case):
         options = {"network": {"allow_public_traffic": False}, "lifecycle": {"on_timeout": "pause", "auto_resume": True}}
         box = self.keep(Sandbox.create(idempotency_key="once", **options))
         self.assertEqual(Sandbox.create(idempotency_key="once", **options).sandbox_id, box.sandbox_id)
+        address = self.box.commands.run("hostname -I").stdout.split()[0]
+        probe = f"curl -sm 3 {address}:8000/; getent hosts {address}; true"
+        self.assertIn(self.box.sandbox_id, self.box.commands.run(probe).stdout)
+        self.assertEqual(box.commands.run(probe).stdout, "")
         box.set_timeout(0)
         eventually(lambda: box.get_info().state == e2b.SandboxState.PAUSED)
         host = {"Host": box.get_host(8000)}
         self.assertEqual(request("/", host)[0], 403)
         self.assertEqual(request("/", host | {"E2B-Traffic-Access-Token": box.traffic_access_token})[1], b"/ None ")
-        box.files.write("kept", "yes")
         box.pause(keep_memory=False)
         self.assertFalse(box.is_running())
-        box.connect()
-        self.assertEqual((box.files.read("kept"), box.commands.list()), ("yes", []))
+        self.assertEqual(box.connect().commands.list(), [])
+
+        box.files.write("new/file", "yes")
+        box.files.rename("new/file", "kept")
+        covey("kill", "--power-off", box.sandbox_id)
+        self.assertEqual(box.connect().files.read("kept"), "yes")
 
     def test_a_failed_write_keeps_the_old_content(self):
         files, run = self.box.files, self.box.commands.run

@@ -51,9 +51,9 @@ struct ClusterPortRules {
     }
 
     /// For the bridge table. All nodes have the gateway's MAC address, so frames cross a tunnel with the relay's.
-    var frames: (prerouting: [String], input: [String], output: [String]) {
-        var (prerouting, input, output): ([String], [String], [String]) = ([], [], [])
-        guard let cluster = plan.clusterPorts else { return ([], [], []) }
+    var frames: (prerouting: [String], input: [String], output: [String], forward: [String]) {
+        var (prerouting, input, output, forward): ([String], [String], [String], [String]) = ([], [], [], [])
+        guard let cluster = plan.clusterPorts else { return ([], [], [], []) }
         let peers = cluster.peers.keys.sorted { $0.mac.bits < $1.mac.bits }
         for network in cluster.networks.sorted() {
             let (tunnel, gateway) = ("\"\(plan.names.tunnel(network))\"", HostNames.mac(network))
@@ -68,12 +68,18 @@ struct ClusterPortRules {
                     "iifname \(tunnel) \(ip) daddr \(own) \(reply) ether daddr set \(gateway) meta pkttype set host")
                 let macs = Dictionary(peers.map { ($0.address(like: address), $0.mac) }) { first, _ in first }
                 guard !macs.isEmpty else { continue }
+                let relays = Self.set(macs.values.map { "\($0)" }.sorted())
+                forward += [
+                    "iifname \(tunnel) ether saddr \(relays) \(ip) daddr \(Self.addresses(backends)) accept",
+                    "oifname \(tunnel) ether daddr \(relays) \(reply) \(ip) daddr "
+                        + "\(Self.set(macs.keys.map { "\($0)" }.sorted())) accept",
+                ]
                 prerouting.append(
                     "iifname \"\(plan.names.tapPrefix)*\" ether daddr \(gateway) \(reply) "
                         + "ether daddr set \(ip) daddr map \(Self.set(macs.map { "\($0) : \($1)" }.sorted()))")
             }
         }
-        return (prerouting, input, output)
+        return (prerouting, input, output, forward)
     }
 
     private static func family(_ address: IPAddress) -> String { address.isVersion6 ? "ip6" : "ip" }

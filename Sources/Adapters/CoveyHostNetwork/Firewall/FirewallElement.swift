@@ -43,6 +43,13 @@ extension FirewallPlan {
                 })
     }
 
+    private func isolation(of machine: Machine) -> [FirewallElement] {
+        guard machine.interface.isIsolated else { return [] }
+        return addresses(machine).map {
+            FirewallElement(family: .routed, set: $0.isVersion6 ? "isolated6" : "isolated4", key: "\($0)")
+        } + [FirewallElement(family: .bridged, set: "isolated", key: "\"\(machine.tap)\"")]
+    }
+
     /// An interface's elements, except those of published ports and rate limits.
     func elements(of machine: Machine) -> [FirewallElement] {
         let (interface, tap) = (machine.interface, "\"\(machine.tap)\"")
@@ -56,8 +63,9 @@ extension FirewallPlan {
         for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
             own += [("own6", "\(address)"), ("targets6", "0x\(address.bytes.hexadecimal)")]
         }
-        return routed + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
-            FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
-        ]
+        return routed + isolation(of: machine)
+            + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
+                FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
+            ]
     }
 }

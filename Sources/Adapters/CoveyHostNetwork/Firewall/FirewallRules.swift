@@ -87,7 +87,13 @@ enum FirewallRules {
             "iifname \(ours) goto from_machine",
             "oifname \(ours) goto to_machine",
             "}",
+            // A VM can reach its own network by way of the gateway, which the bridge does not see as forwarding.
+            "chain isolation {",
+            "ip saddr @isolated4 ip daddr @blocks4 goto deny", "ip daddr @isolated4 ip saddr @blocks4 goto deny",
+            "ip6 saddr @isolated6 ip6 daddr @blocks6 goto deny", "ip6 daddr @isolated6 ip6 saddr @blocks6 goto deny",
+            "}",
             "chain from_machine {",
+            "oifname \(ours) jump isolation",
             "ct state established,related accept",
             // Frames between machines of one network come by here where br_netfilter is loaded.
             "iifname . oifname @same_link accept",
@@ -191,6 +197,12 @@ enum FirewallRules {
         ]
     }
 
+    /// An isolated VM exchanges frames only with its gateway, and with the nodes that relay its cluster ports.
+    private static func isolation(_ plan: FirewallPlan) -> [String] {
+        ["chain isolation {", "type filter hook forward priority filter; policy accept;"]
+            + ClusterPortRules(plan).frames.forward + ["iifname @isolated drop", "oifname @isolated drop", "}"]
+    }
+
     /// The chains of the table for frames.
     static func bridged(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.tapPrefix)*\""
@@ -235,7 +247,7 @@ enum FirewallRules {
             "chain after {", "type filter hook postrouting priority 0; policy accept;",
             "oifname \(ours) limit name oifname map @receiving_packets drop",
             "}",
-        ] + (plan.nodes == nil ? [] : tunnels(plan))
+        ] + isolation(plan) + (plan.nodes == nil ? [] : tunnels(plan))
     }
 }
 

@@ -147,6 +147,7 @@ extension FirewallScript {
     private mutating func machineSets() {
         for chain in plan.ruled.map(\.chain) + ["pass", "deny"] { lines.append("chain \(chain) {\n}") }
         for version in ["4", "6"] {
+            set("isolated\(version)", "ipv\(version)_addr", elements["isolated\(version)"] ?? [])
             for (name, value) in [("denied\(version)", "counter"), ("egress\(version)", "verdict")] {
                 map(name, "ifname . ipv\(version)_addr : \(value)", elements[name] ?? [])
             }
@@ -186,6 +187,7 @@ extension FirewallScript {
         lines.append("table bridge \(table) {")
         chain(FirewallScript.version, [])
         counters(.bridged, recreates: recreates)
+        set("isolated", "ifname", elements["isolated"] ?? [])
         map("forgers", "ifname : counter", elements["forgers"] ?? [])
         for (name, type) in [("own_mac", "ether_addr"), ("own4", "ipv4_addr"), ("own6", "ipv6_addr")] {
             set(name, "ifname . \(type)", elements[name] ?? [])

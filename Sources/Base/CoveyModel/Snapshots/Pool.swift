@@ -86,6 +86,8 @@ package struct PoolClaim: Hashable, Sendable {
     /// Added to the snapshot's annotations.
     package var annotations: [String: String] = [:]
     package var onExpiry: ExpiryAction?
+    /// False keeps the snapshot's ``RuntimeOptions/isolated``.
+    package var isolated = false
 
     /// A claim that changes nothing else.
     package init(removeWhenStopped: Bool = false) { self.removeWhenStopped = removeWhenStopped }
@@ -96,6 +98,10 @@ package struct PoolClaim: Hashable, Sendable {
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
         spec.onExpiry = onExpiry
+        if isolated {
+            spec.runtime = spec.runtime ?? RuntimeOptions()
+            spec.runtime?.isolated = true
+        }
         if !annotations.isEmpty { spec.annotations = annotations.merging(spec.annotations ?? [:]) { new, _ in new } }
     }
 }

@@ -35,7 +35,7 @@ actor NetworkController {
     private var clusterPorts: ClusterPorts?
     private var knowsClusterPorts = false
     /// Machines whose guests still have the addresses of the one that they were copied from.
-    private var isolatedMachines: Set<MachineID> = []
+    private var apartMachines: Set<MachineID> = []
     /// Whether it is known which machines have a run: before that nothing may be taken away.
     private var isSettled = false { didSet { generationsChanged.notify() } }
     /// What the host could not carry.
@@ -76,11 +76,11 @@ actor NetworkController {
 
     /// Makes the host carry a machine's interfaces. Returns their taps, in the machine's order.
     ///
-    /// `isIsolated` says that its guest has still to be told who it is; until ``join(_:)`` it reaches nobody.
+    /// `isApart` says that its guest has still to be told who it is; until ``join(_:)`` it reaches nobody.
     ///
     /// Errors: ``ErrorCode/notFound`` for a network that is gone, ``ErrorCode/conflict`` for a port that somebody has,
     /// and what the host says.
-    func attach(_ machine: VirtualMachine, for user: UInt32, isIsolated: Bool) async throws -> [InterfacePlan] {
+    func attach(_ machine: VirtualMachine, for user: UInt32, isApart: Bool) async throws -> [InterfacePlan] {
         let id = machine.metadata.id
         guard !machine.spec.networks.isEmpty else { return [] }
         for attachment in machine.spec.networks {
@@ -96,7 +96,7 @@ actor NetworkController {
         if !Set(interfaces.map(\.network)).isSubset(of: held?.networks.map(\.id) ?? []) { lastUse = [:] }
         carried[id] = interfaces
         updateDNS(of: id)
-        if isIsolated { isolatedMachines.insert(id) } else { isolatedMachines.remove(id) }
+        if isApart { apartMachines.insert(id) } else { apartMachines.remove(id) }
         changes += 1
         do {
             try await settle()
@@ -126,7 +126,7 @@ actor NetworkController {
     /// Lets a machine onto its networks whose guest has confirmed who it is, or boots; idempotent. A host that refuses is
     /// asked again by the next look.
     func join(_ id: MachineID) async {
-        guard isolatedMachines.remove(id) != nil else { return }
+        guard apartMachines.remove(id) != nil else { return }
         changes += 1
         await settleOrSay()
     }
@@ -138,7 +138,7 @@ actor NetworkController {
             lastUse[interface.network] = problems.isEmpty ? node.clock.uptime() : nil
         }
         updateDNS(of: id)
-        isolatedMachines.remove(id)
+        apartMachines.remove(id)
         denied[id] = nil
         guard state != held else { return }
         changes += 1
@@ -200,7 +200,7 @@ actor NetworkController {
             await note(machine)
             if machine.status.hasRun, carried[machine.metadata.id] == nil {
                 carried[machine.metadata.id] = named[machine.metadata.id]
-                if machine.mayHaveForeignIdentity { isolatedMachines.insert(machine.metadata.id) }
+                if machine.mayHaveForeignIdentity { apartMachines.insert(machine.metadata.id) }
             }
             updateDNS(of: machine.metadata.id)
         }
@@ -355,7 +355,7 @@ actor NetworkController {
             interfaces: carried.sorted { $0.key < $1.key }.flatMap { id, interfaces in
                 interfaces.map { interface in
                     var interface = interface
-                    interface.isApart = isolatedMachines.contains(id)
+                    interface.isApart = apartMachines.contains(id)
                     return interface
                 }
             })

@@ -32,12 +32,14 @@ extension VirtualMachine {
             guard let network = attachment.networkID, let address = attachment.address, let mac = attachment.mac else {
                 return nil
             }
-            return HostedInterface(
+            var interface = HostedInterface(
                 key: InterfaceKey(machine: metadata.id, index: index), name: metadata.name,
                 tenant: metadata.tenant, network: network, mac: mac, address: address,
                 address6: attachment.address6, owner: owner, egress: spec.egress,
                 ports: index == 0 ? spec.ports : [], sends: spec.networkLimit,
                 receives: spec.networkLimit, aliases: attachment.aliases)
+            interface.isIsolated = spec.runtime?.isolated == true
+            return interface
         }
     }
 }

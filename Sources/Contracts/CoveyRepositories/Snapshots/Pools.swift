@@ -184,7 +184,7 @@ extension PoolClaim {
             + [ttl.map { "ttl \($0.wholeMilliseconds)" }, egress.map { "egress \($0)" }].compactMap(\.self)
         let command = commandExec.map { ["command \($0)"] } ?? []
         let more = annotations.map { "annotation \($0)=\($1)" } + (onExpiry.map { ["on expiry \($0.rawValue)"] } ?? [])
-        return ["\(removeWhenStopped)"] + options.sorted() + command + more.sorted()
+        return ["\(removeWhenStopped)"] + options.sorted() + command + more.sorted() + (isolated ? ["isolated"] : [])
     }
 }
 

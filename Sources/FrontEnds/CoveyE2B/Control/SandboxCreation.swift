@@ -21,6 +21,7 @@ struct SandboxCreation {
         claim.annotations = [Sandbox.annotation: String(decoding: try encoder.encode(options), as: UTF8.self)]
         (claim.labels, claim.environment) = ([Sandbox.label: "true"], try body.pairs("envVars"))
         (claim.ttl, claim.onExpiry) = (Sandbox.provisional(try body.timeout()), options.onExpiry)
+        claim.isolated = true
         claim.egress = try NetworkRules.policy(
             body.object("network"), allowsInternet: body.flag("allow_internet_access", default: true))
     }
@@ -52,7 +53,7 @@ struct SandboxCreation {
         (vm.ttl, vm.onExpiry, vm.egress) = (claim.ttl, claim.onExpiry, claim.egress)
         vm.cpus = try body.positive("cpuCount").map { Int($0) }
         vm.memory = .mebibytes(min(try body.positive("memoryMB") ?? (builtIn == .jupyter ? 1024 : 512), 1 << 30))
-        vm.runtimeOptions.noCommand = true
+        (vm.runtimeOptions.noCommand, vm.runtimeOptions.isolated) = (true, claim.isolated)
         vm.imageHealth = .removal
         return try await client.machines.create(vm, requestID: id)
     }

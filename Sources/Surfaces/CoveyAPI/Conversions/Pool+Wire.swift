@@ -41,7 +41,7 @@ extension Covey_V1_TakeFromPoolRequest {
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
         if let exec = claim.commandExec { commandExec = exec }
-        (annotations, onExpiry) = (claim.annotations, claim.onExpiry.wire)
+        (annotations, onExpiry, isolated) = (claim.annotations, claim.onExpiry.wire, claim.isolated)
     }
 }
 
@@ -54,6 +54,7 @@ extension PoolClaim {
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
         if message.hasCommandExec { commandExec = message.commandExec }
         (annotations, onExpiry) = (message.annotations, try ExpiryAction.optional(message.onExpiry, "on_expiry"))
+        isolated = message.isolated
     }
 }
 
@@ -63,12 +64,14 @@ extension Covey_V1_RestoreSnapshotRequest {
         get {
             .with {
                 ($0.labels, $0.environment, $0.annotations, $0.onExpiry) = (labels, environment, annotations, onExpiry)
+                $0.isolated = isolated
                 if hasTtl { $0.ttl = ttl }
                 if hasEgress { $0.egress = egress }
             }
         }
         set(new) {
             (labels, environment, annotations, onExpiry) = (new.labels, new.environment, new.annotations, new.onExpiry)
+            isolated = new.isolated
             if new.hasTtl { ttl = new.ttl }
             if new.hasEgress { egress = new.egress }
         }

@@ -27,6 +27,7 @@ extension Covey_V1_RuntimeOptions {
         extraHosts = model.extraHosts.map(\.description)
         readOnlyRoot = model.readOnlyRoot
         noCommand = model.noCommand
+        isolated = model.isolated
         if let path = model.dockerSocket { dockerSocket = path }
     }
 }
@@ -48,6 +49,7 @@ extension RuntimeOptions {
         }
         readOnlyRoot = message.readOnlyRoot
         noCommand = message.noCommand
+        isolated = message.isolated
         if message.hasDockerSocket { dockerSocket = message.dockerSocket }
     }
 }

@@ -304,6 +304,9 @@ package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
   /// Default: delete.
   package var onExpiry: Covey_V1_ExpiryAction = .unspecified
 
+  /// Sets `isolated` of the VM's runtime options. False keeps the snapshot's value.
+  package var isolated: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -772,7 +775,7 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -792,6 +795,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
       case 10: try { try decoder.decodeSingularStringField(value: &self._commandExec) }()
       case 11: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
       case 12: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
+      case 13: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
       default: break
       }
     }
@@ -838,6 +842,9 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if self.onExpiry != .unspecified {
       try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 12)
     }
+    if self.isolated != false {
+      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -854,6 +861,7 @@ nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, Swift
     if lhs._commandExec != rhs._commandExec {return false}
     if lhs.annotations != rhs.annotations {return false}
     if lhs.onExpiry != rhs.onExpiry {return false}
+    if lhs.isolated != rhs.isolated {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

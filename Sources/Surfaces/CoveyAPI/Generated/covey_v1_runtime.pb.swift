@@ -99,6 +99,9 @@ package nonisolated struct Covey_V1_RuntimeOptions: Sendable {
   /// Leaves out the image's entrypoint and command, so that the VM runs until it is stopped.
   package var noCommand: Bool = false
 
+  /// Blocks all traffic between this VM and other VMs, also within its networks.
+  package var isolated: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -153,7 +156,7 @@ fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -173,6 +176,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       case 10: try { try decoder.decodeSingularBoolField(value: &self.readOnlyRoot) }()
       case 11: try { try decoder.decodeSingularStringField(value: &self._dockerSocket) }()
       case 12: try { try decoder.decodeSingularBoolField(value: &self.noCommand) }()
+      case 13: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
       default: break
       }
     }
@@ -219,6 +223,9 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     if self.noCommand != false {
       try visitor.visitSingularBoolField(value: self.noCommand, fieldNumber: 12)
     }
+    if self.isolated != false {
+      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -235,6 +242,7 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     if lhs.readOnlyRoot != rhs.readOnlyRoot {return false}
     if lhs._dockerSocket != rhs._dockerSocket {return false}
     if lhs.noCommand != rhs.noCommand {return false}
+    if lhs.isolated != rhs.isolated {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

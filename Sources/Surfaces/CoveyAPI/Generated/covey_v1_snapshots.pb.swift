@@ -393,6 +393,8 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
 
   package var onExpiry: Covey_V1_ExpiryAction = .unspecified
 
+  package var isolated: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1129,7 +1131,7 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1148,6 +1150,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
       case 10: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
       case 11: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
+      case 12: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
       default: break
       }
     }
@@ -1191,6 +1194,9 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if self.onExpiry != .unspecified {
       try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 11)
     }
+    if self.isolated != false {
+      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1206,6 +1212,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if lhs._egress != rhs._egress {return false}
     if lhs.annotations != rhs.annotations {return false}
     if lhs.onExpiry != rhs.onExpiry {return false}
+    if lhs.isolated != rhs.isolated {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

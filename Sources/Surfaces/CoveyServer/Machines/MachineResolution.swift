@@ -22,7 +22,7 @@ struct MachineResolution: Sendable {
     ) async throws -> MachineSpec {
         var spec = try await context.validation(on: routing.target).spec(request)
         if spec.hasContainerOptions { try await context.repositories.nodes.require(.containers) }
-        if spec.onExpiry != nil || spec.runtime?.noCommand == true {
+        if spec.onExpiry != nil || spec.runtime?.noCommand == true || spec.runtime?.isolated == true {
             try await context.repositories.nodes.require(.sandboxes)
         }
         let shares = try shares(request.shares)

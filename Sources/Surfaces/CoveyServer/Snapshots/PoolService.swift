@@ -78,7 +78,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let claim = try PoolClaim(request)
         try context.validation.check(claim)
-        if claim.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
+        if claim.onExpiry != nil || claim.isolated { try await context.repositories.nodes.require(.sandboxes) }
         let pool = try await pool(request.tenant, request.name)
         let requestID = context.requestID(request.requestID)
         let name =

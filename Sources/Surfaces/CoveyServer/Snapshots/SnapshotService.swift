@@ -85,7 +85,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         guard request.hasNewName || claim == PoolClaim() else {
             throw CoveyError(.invalid, "a VM that is reverted keeps its options", remedy: "omit them, or give new_name")
         }
-        if claim.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
+        if claim.onExpiry != nil || claim.isolated { try await context.repositories.nodes.require(.sandboxes) }
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
         if request.hasNewName {
             try await context.checkCopy(snapshot.spec.content, in: tenant)

@@ -1,7 +1,7 @@
 extension MachineField {
     /// Interfaces, ports and access.
     static let networking: [MachineField] = [
-        networks, ports, clusterPorts, egress, networkLimit, hostname, extraHosts, sshKeys,
+        networks, ports, clusterPorts, egress, isolated, networkLimit, hostname, extraHosts, sshKeys,
     ]
 
     package static let networks = MachineField(
@@ -38,6 +38,11 @@ extension MachineField {
         read: { $0.spec.egress.map { EgressChoice.policy($0) } ?? .inherited },
         create: { if case .policy(let policy) = $1 { $0.egress = policy } },
         update: { $0.egress = $1.new })
+
+    package static let isolated = MachineField(
+        "isolated", flag: "isolated", Codecs.flag, example: "true",
+        about: "Block traffic to and from other VMs, also within its networks.",
+        read: { $0.spec.runtime?.isolated }, create: { $0.runtimeOptions.isolated = $1 })
 
     package static let networkLimit = MachineField(
         "networkLimit", flag: "network-limit", Codecs.limit("packets").orNone, example: "10M,burst=1M",

@@ -24,6 +24,8 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     package var dockerSocket: String?
     /// Whether the image's entrypoint and command are left out.
     @FalseWhenAbsent package var noCommand = false
+    /// Whether traffic to and from other VMs is blocked.
+    @FalseWhenAbsent package var isolated = false
 
     /// The defaults.
     package init() {}

@@ -29,7 +29,7 @@ struct MCPCommand: ClientVerb {
     @Option(help: "Outbound access: open, or a list of rules.")
     var egress: EgressPolicy?
 
-    @Option(help: "Network to join, whose other VMs the sandboxes can reach (default with --egress: default).")
+    @Option(help: "Network to join, whose other VMs the sandboxes can reach.")
     var network: String?
 
     @Option(help: "Maximum number of sandboxes at a time.")
@@ -63,6 +63,7 @@ struct MCPCommand: ClientVerb {
         (machine.cpus, machine.memory) = (cpus, memory ?? .mebibytes(512))
         machine.networks = network.map { [NetworkAttachment(network: $0)] } ?? (policy == .closed ? [] : nil)
         if machine.networks != [] { machine.egress = policy }
+        machine.runtimeOptions.isolated = network == nil
         return SandboxSettings(machine: machine, most: max, lease: lease)
     }
 }

@@ -104,6 +104,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
         @Option(.hostname) var hostname: String?
         @Option(.extraHosts) var addHost: [ExtraHost] = []
+        @Flag(.isolated) var isolated = false
         @Flag(
             name: [.customShort("P"), .long], help: "Publish each port that the image exposes on a free loopback port.")
         var publishAll = false
@@ -119,6 +120,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.networkLimit = networkLimit.flatMap { $0.limit == TrafficLimit() ? nil : $0.limit }
             request.runtimeOptions.hostname = hostname
             request.runtimeOptions.extraHosts = addHost
+            request.runtimeOptions.isolated = isolated
             request.publishesAll = publishAll
             request.sshKeys = try sshKey.flatMap { try PublicKeys.read($0) }
         }
