@@ -5,6 +5,8 @@ import tempfile
 
 from support import Case, covey
 
+SHELL = ["/bin/sh", "-c"]
+
 
 class Nodes(Case):
     def test_any_node_serves_a_sandbox(self):
@@ -17,7 +19,7 @@ class Nodes(Case):
         box = self.keep(Sandbox.create("busybox", timeout=900))
         box.files.write("/tmp/log", "")
         watcher = box.files.watch_dir("/tmp")
-        writer = box.commands.run("cat >/tmp/log", shell="/bin/sh", background=True, stdin=True, timeout=0)
+        writer = box.commands.run("cat >/tmp/log", shell=SHELL, background=True, stdin=True, timeout=0)
         writer.disconnect()
         urls = os.environ["NODES"].split()
         for url in urls:
@@ -26,7 +28,7 @@ class Nodes(Case):
             other = Sandbox.connect(box.sandbox_id, api_url=url, sandbox_url=url)
             other.commands.send_stdin(writer.pid, url)
             other.files.write("/tmp/big", url * 100_000)
-            self.assertEqual(other.commands.run("cat /tmp/big", shell="/bin/sh").stdout, url * 100_000)
+            self.assertEqual(other.commands.run("cat /tmp/big", shell=SHELL).stdout, url * 100_000)
         covey("vm", "migrate", box.sandbox_id)
         handle = box.commands.connect(writer.pid)
         handle.close_stdin()
