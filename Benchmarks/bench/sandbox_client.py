@@ -29,11 +29,10 @@ def timed(name: str) -> Iterator[None]:
     seen[name].append(1000 * (time.monotonic() - start))
 
 
-def creation(box: Sandbox) -> None:
+def creation() -> None:
     """Sandbox.create() from a full pool, and a cold boot of the same image until it is ready."""
-    covey(f"pool create base --size 1 --from {box.create_snapshot().snapshot_id}")
     for _ in range(3 * rounds):
-        while json.loads(covey("pool ls -o json"))[0]["status"]["ready"] == 0:
+        while json.loads(covey("pool ls -o json"))["items"][0]["status"]["ready"] == 0:
             time.sleep(0.5)
         with timed("cold"):
             covey("vm create -q --name cold --cold -m 512M dev")
@@ -43,7 +42,6 @@ def creation(box: Sandbox) -> None:
         made.kill()
         # The pool's status follows a claim with a delay.
         time.sleep(2)
-    covey("pool rm base")
 
 
 def commands(box: Sandbox) -> None:
@@ -68,7 +66,11 @@ def transfer(box: Sandbox, name: str, mebibytes: int) -> None:
 
 
 with Sandbox.create(timeout=3000) as sandbox:
-    creation(sandbox)
+    covey(f"pool create base --size 1 --from {sandbox.create_snapshot().snapshot_id}")
+    try:
+        creation()
+    finally:
+        covey("pool rm base")
     commands(sandbox)
     transfer(sandbox, "small", 64)
     transfer(sandbox, "large", 1024)

@@ -11,8 +11,15 @@ from e2b import Sandbox
 from support import Case, covey, eventually, restart_daemon
 
 
+def uses_boot_template():
+    with Sandbox.create() as box:
+        return '"template"' in covey("vm", "timeline", box.sandbox_id, "-o", "json")
+
+
 class Churn(Case):
     def test_none_is_left_and_memory_stays_level(self):
+        # Under emulation, ten cold boots at a time leave too little CPU to build it.
+        eventually(uses_boot_template)
         restarting, restarted, pids, memory = threading.Event(), threading.Event(), [], {}
 
         def use(number, key):

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import re
 import socket
 
 import e2b
@@ -50,7 +51,10 @@ class Guards(Case):
         covey("kernel", "share", covey("kernel", "ls", "-q"))
         covey("quota", "set", "other", "--vms", "0")
         self.refused(e2b.RateLimitException, "quota", Sandbox.create, "busybox", api_key=other)
-        self.assertRegex(covey("audit", "ls"), rf"token:\S*e2b-.*Exec.*{box.sandbox_id}")
+        for _ in range(5):
+            box.commands.run("true")
+        succeeded = rf"token:\S*e2b-.*Exec +{box.sandbox_id} +ok"
+        eventually(lambda: len(re.findall(succeeded, covey("audit", "ls", "-n", "5"))) == 5)
 
     def test_tokens(self):
         box, before = self.box, failed_logins()

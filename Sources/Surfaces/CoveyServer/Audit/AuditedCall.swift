@@ -13,6 +13,7 @@ final class AuditedCall: Sendable {
     private let log: AuditLog
     private let entry: Mutex<AuditEntry>
     private let isRecorded = Atomic(false)
+    private let isComplete = Atomic(false)
 
     init(_ log: AuditLog, method: MethodDescriptor, source: String) {
         self.log = log
@@ -86,9 +87,13 @@ final class AuditedCall: Sendable {
         isRecorded.store(true, ordering: .releasing)
     }
 
+    /// Notes the last response. A client that leaves after it has cancelled nothing.
+    func noteComplete() { isComplete.store(true, ordering: .releasing) }
+
     func end(_ error: (any Error)?) async {
         var entry = entry.withLock { $0 }
-        let code = error.map { ($0 as? RPCError).map { CoveyError($0).code } ?? CoveyError.wrapping($0).code }
+        var code = error.map { ($0 as? RPCError).map { CoveyError($0).code } ?? CoveyError.wrapping($0).code }
+        if code == .cancelled, isComplete.load(ordering: .acquiring) { code = nil }
         (entry.time, entry.result) = (log.now(), code?.rawValue ?? AuditEntry.succeeded)
         if entry.isDenial || isRecorded.load(ordering: .acquiring) { await log.record(entry) }
     }

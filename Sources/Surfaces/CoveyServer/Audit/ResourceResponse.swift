@@ -43,6 +43,7 @@ struct AuditedWriter<Element: Sendable>: RPCWriterProtocol {
 
     func write(_ element: Element) async throws {
         if let (name, id) = (element as? any ResourceResponse)?.resourceName { call.note(result: name, id: id) }
+        if case .exited? = (element as? Covey_V1_ExecResponse)?.response { call.noteComplete() }
         try await base.write(element)
     }
 
