@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import random
 import re
 import subprocess
 import sys
@@ -29,32 +30,41 @@ def timed(name: str) -> Iterator[None]:
     seen[name].append(1000 * (time.monotonic() - start))
 
 
+def wait_until_idle() -> None:
+    """Waits for the clean-up after a deletion, and for a full pool."""
+    for _ in range(60):
+        time.sleep(2)
+        if json.loads(covey("pool ls -o json"))["items"][0]["status"]["ready"]:
+            return
+    raise SystemExit("error: the pool did not fill")
+
+
 def creation() -> None:
     """Sandbox.create() from a full pool, and a cold boot of the same image until it is ready."""
     for _ in range(3 * rounds):
-        while json.loads(covey("pool ls -o json"))["items"][0]["status"]["ready"] == 0:
-            time.sleep(0.5)
-        with timed("cold"):
-            covey("vm create -q --name cold --cold -m 512M dev")
-        covey("rm -f cold")
+        wait_until_idle()
         with timed("create"):
             made = Sandbox.create()
         made.kill()
-        # The pool's status follows a claim with a delay.
-        time.sleep(2)
+        wait_until_idle()
+        with timed("cold"):
+            covey("vm create -q --name cold --cold -m 512M dev")
+        covey("rm -f cold")
 
 
 def commands(box: Sandbox) -> None:
-    """The same login shell as the same user, in turns, each on an open connection."""
+    """The same login shell as the same user, in random order, each on an open connection."""
     headers = {"Authorization": f"Bearer {covey('token create -q bench --role operator')}"}
     body = json.dumps({"command": ["/bin/bash", "-l", "-c", "true"], "user": "user"})
     connection = http.client.HTTPConnection(os.environ["E2B_API_URL"].removeprefix("http://"))
-    for _ in range(20 * rounds):
-        with timed("command"):
-            box.commands.run("true")
-        with timed("http"):
-            connection.request("POST", f"/v1/vms/{box.sandbox_id}/exec", body, headers)
-            assert json.load(connection.getresponse())["exitCode"] == 0
+    # An emulated guest's speed varies in a pattern, so strict turns would favour one side.
+    for name in random.Random(0).sample(["command", "http"] * 20 * rounds, 40 * rounds):
+        with timed(name):
+            if name == "command":
+                box.commands.run("true")
+            else:
+                connection.request("POST", f"/v1/vms/{box.sandbox_id}/exec", body, headers)
+                assert json.load(connection.getresponse())["exitCode"] == 0
 
 
 def transfer(box: Sandbox, name: str, mebibytes: int) -> None:
