@@ -130,12 +130,18 @@ final class TestHost: Sendable {
         -> MachineView
     {
         var view: MachineView?
-        try await eventually("vm \(name) is ready in run \(generation.map(String.init) ?? "any")", within: limit) {
-            let now = try await inspect(name)
-            view = now
-            // The daemon's watch does the waiting; the next check judges the result.
-            if !now.isReady { _ = try await run("vm", "wait", name, "--for", "ready", "--timeout", "10s") }
-            return now.isReady && (generation == nil || now.status.runGeneration == generation)
+        do {
+            try await eventually("vm \(name) is ready in run \(generation.map(String.init) ?? "any")", within: limit) {
+                let now = try await inspect(name)
+                view = now
+                // The daemon's watch does the waiting; the next check judges the result.
+                if !now.isReady { _ = try await run("vm", "wait", name, "--for", "ready", "--timeout", "10s") }
+                return now.isReady && (generation == nil || now.status.runGeneration == generation)
+            }
+        } catch {
+            let console = try? await run("logs", "--console", name).text.suffix(300)
+            let status = view.map { "\($0.status)" } ?? "unknown"
+            throw CoveyError(.deadline, "\(error)\n  status: \(status)\n  console: \((console ?? "").debugDescription)")
         }
         guard let view else { throw CoveyError(.internalError, "vm \(name) was not looked at") }
         return view

@@ -4,23 +4,34 @@ import Testing
 /// One VM goes through all of it, because each boot of systemd is expensive.
 @Suite("Debian with systemd", .tags(.machine))
 struct DebianTests {
+    /// An emulated reboot of systemd can take 45 CPU seconds, and other suites may leave the VM a fifth of a core.
+    private let bootLimit = Duration.seconds(480)
+
     @Test("systemd comes up, a killed agent is replaced or reported, and reboot and power-off differ")
     func systemd() async throws { try await TestHost.withDebian(lifecycle) }
 
     private func lifecycle(_ host: TestHost) async throws {
-        try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: .seconds(180))
+        try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: bootLimit)
         try await agentDies(host)
         try await agentIsLost(host)
         try await systemIsUp(host, "deb")
         #expect(try await host.succeed("exec", "deb", "--", "cat", "/proc/1/comm").text == "systemd\n")
+        #expect(
+            try await host.run("exec", "deb", "--", "systemctl", "is-failed", "kmod-static-nodes").text == "inactive\n")
         let boot = try await host.bootID("deb")
+        // The program is replaced, as by an upgrade, and starts late, as on a busy disk.
+        let slowShutdown = #"""
+            cd /usr/lib/systemd; mv systemd-shutdown /root/
+            printf '#!/bin/sh\nsleep 3\nexec /root/systemd-shutdown "$@"\n' >systemd-shutdown; chmod +x systemd-shutdown
+            """#
+        try await host.succeed("exec", "deb", "--", "sh", "-ec", slowShutdown)
         try await host.succeed("exec", "-d", "deb", "--", "systemctl", "reboot")
-        let again = try await host.ready("deb", generation: 3, within: .seconds(180))
+        let again = try await host.ready("deb", generation: 3, within: bootLimit)
         #expect(again.status.restarts == 0)
         #expect(try await host.bootID("deb") != boot)
         try await systemIsUp(host, "deb")
         try await host.succeed("exec", "-d", "deb", "--", "systemctl", "poweroff")
-        let off = try await host.phase("deb", "stopped", within: .seconds(120))
+        let off = try await host.phase("deb", "stopped", within: bootLimit)
         #expect(off.status.lastEnd == "poweredOff")
         try await host.succeed("vm", "rm", "deb")
     }
@@ -58,15 +69,15 @@ struct DebianTests {
         #expect(try host.machineProcesses(before.id) == [before.status.pid])
         try await host.succeed("vm", "stop", "--timeout", "2s", "deb")
         #expect(try await host.inspect("deb").status.phase == "stopped")
-        try await host.succeed("vm", "start", "deb", limit: .seconds(180))
+        try await host.succeed("vm", "start", "deb", limit: bootLimit)
         try await host.ready("deb", generation: 2)
         #expect(try await host.succeed("exec", "deb", "--", "echo", "here").text == "here\n")
     }
 
     private func systemIsUp(_ host: TestHost, _ name: String) async throws {
-        try await eventually("systemd is up in \(name)", within: .seconds(180)) {
+        try await eventually("systemd is up in \(name)", within: bootLimit) {
             let state = try await host.run(
-                "exec", name, "--", "systemctl", "is-system-running", "--wait", limit: .seconds(180)
+                "exec", name, "--", "systemctl", "is-system-running", "--wait", limit: bootLimit
             ).text
             return ["running\n", "degraded\n"].contains(state)
         }

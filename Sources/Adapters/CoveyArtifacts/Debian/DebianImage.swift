@@ -141,6 +141,10 @@ struct DebianImage {
         for name in DebianImage.maskedGenerators {
             try tree.link("etc/systemd/system-generators/systemd-\(name)-generator", to: "/dev/null")
         }
+        // Without kmod these units only slow the boot, and one of them fails.
+        for unit in ["kmod-static-nodes", "modprobe@"] {
+            try tree.write("etc/systemd/system/\(unit).service.d/covey.conf", "[Unit]\nConditionPathExists=/bin/kmod\n")
+        }
         try tree.link("etc/systemd/system/default.target", to: "/lib/systemd/system/multi-user.target")
         // A login on the serial console; the one of its kind that waits for no device unit.
         try tree.link(

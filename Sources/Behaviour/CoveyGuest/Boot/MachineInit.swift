@@ -11,7 +11,7 @@ package final class MachineInit: MachineDuties {
     private let loop: EventLoop
     private var role = Role.waiting
     private var signals: Int32 = -1
-    private var shutdownWatch: Int32 = -1
+    private var shutdownWatch: SystemdShutdownWatch?
     private var network: GuestNetwork?
     private var hostname: String?
     private var notification: InitNotification?
@@ -47,7 +47,9 @@ package final class MachineInit: MachineDuties {
         }
         try loop.add(signals, .readable) { [weak self] _ in self?.hearSignals() }
         if role == .besideInit {
-            watchShutdown()
+            attempt { () throws(SystemError) in
+                shutdownWatch = try .start(on: loop) { [weak self] in self?.server?.announce($0) }
+            }
             try notification?.listen(on: loop) { [weak self] in self?.server?.initIsReady() }
         }
     }
@@ -271,36 +273,6 @@ package final class MachineInit: MachineDuties {
                 Agent.takeOver(configuration)
                 exit(1)
             }
-        }
-    }
-
-    /// systemd execs this program as PID 1 when all units are stopped; its arguments say what comes then.
-    private func watchShutdown() {
-        let paths = ["/usr/lib/systemd/systemd-shutdown", "/lib/systemd/systemd-shutdown"]
-        guard let path = paths.first(where: { access($0, X_OK) == 0 }) else { return }
-        shutdownWatch = covey_watch_opening(path)
-        guard shutdownWatch >= 0 else { return agentLog("\(SystemError("inotify", path))") }
-        attempt { () throws(SystemError) in
-            try loop.add(shutdownWatch, .readable) { [weak self] _ in
-                guard let self else { return }
-                attempt { () throws(SystemError) in _ = try readSome(self.shutdownWatch, limit: 4096) }
-                self.lookAtInit(turns: 20)
-            }
-        }
-    }
-
-    private func lookAtInit(turns: Int) {
-        let line = ((try? readFile("/proc/1/cmdline", limit: 65536)) ?? []).split(separator: 0)
-        let arguments = line.map { String(decoding: $0, as: UTF8.self) }
-        if arguments.count > 1, arguments[0].hasSuffix("systemd-shutdown") {
-            switch arguments[1] {
-            case "reboot" where SystemdEnd().isPowerOff: server?.announce(.poweringOff(reason: "guest"))
-            case "reboot", "kexec": server?.announce(.rebooting)
-            case "poweroff", "halt": server?.announce(.poweringOff(reason: "guest"))
-            case _: server?.announce(.goingDown)
-            }
-        } else if turns > 0 {
-            loop.after(.milliseconds(10)) { [weak self] in self?.lookAtInit(turns: turns - 1) }
         }
     }
 
