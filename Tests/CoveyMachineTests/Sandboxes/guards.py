@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import re
 import socket
+from concurrent.futures import ThreadPoolExecutor
 
 import e2b
 from e2b import Sandbox
@@ -120,6 +121,18 @@ class Guards(Case):
                 eventually(lambda: run(count).stdout == "1\n")
             eventually(lambda: run(count).stdout == "0\n")
         self.assertEqual(run("ls /mnt; cat /mnt/a").stdout, "a\nold\n")
+
+    def test_writes_to_one_path_take_turns(self):
+        files, run = self.box.files, self.box.commands.run
+        with ThreadPoolExecutor() as pool:
+            with contextlib.closing(http.client.HTTPConnection(ADDRESS)) as first:
+                first.request("POST", "/files?path=/tmp/turns", b"first", envd(self.box) | {"Content-Length": "9"})
+                eventually(lambda: files.exists("/tmp/turns"))
+                second = pool.submit(files.write, "/tmp/turns", "second", request_timeout=300)
+                eventually(lambda: second.done() or int(run("pgrep -cf 'covey-file[s]' || true").stdout) >= 2)
+            # The first write was cut off, and removes the file that it created.
+            second.result()
+        self.assertEqual(files.read("/tmp/turns"), "second")
 
     def test_limits(self):
         files = self.box.files

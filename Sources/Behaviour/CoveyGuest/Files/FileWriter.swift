@@ -1,4 +1,5 @@
 internal import CCovey
+internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
@@ -36,6 +37,8 @@ struct FileWriter {
         }
         var facts = stat()
         let path = resolvedPath(given)
+        let lock = try lock(path)
+        defer { close(lock) }
         try makeDirectories(parentFolder(path))
         let created = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o644)
         if created >= 0 {
@@ -57,6 +60,21 @@ struct FileWriter {
             try check("setxattr", path) { setxattr(path, name, value, value.utf8.count, 0) }
         }
         try Self.sync(path, parentFolder(path))
+    }
+
+    /// Waits for other writes to this path, and returns the descriptor that excludes further ones.
+    ///
+    /// The lock is a byte of /dev/null: the file may not exist yet, and the guest's own programs may hold its locks.
+    private func lock(_ path: String) throws -> Int32 {
+        let file = try openFile("/dev/null", .writeOnly)
+        var range = flock()
+        (range.l_type, range.l_start, range.l_len) = (Int16(F_WRLCK), Int(CRC32C.checksum(Array(path.utf8))), 1)
+        for _ in 0..<6000 {
+            if fcntl(file.raw, F_SETLK, &range) == 0 { return file.release() }
+            guard errno == EAGAIN || errno == EACCES else { throw SystemError("lock", path) }
+            usleep(20_000)
+        }
+        throw CoveyError(.conflict, "another write to \(path) has not ended in two minutes", remedy: "try again later")
     }
 
     /// The old content stays until the new has arrived and there is room for it.
