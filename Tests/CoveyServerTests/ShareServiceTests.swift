@@ -37,6 +37,14 @@ import Testing
             #expect(made.subject.spec.shares.map(\.tag) == ["covey-share-0", "covey-share-1"])
             let stored = try await test.repositories.machines.get(made.subject.metadata.id)
             #expect(stored.spec.shares == made.subject.spec.shares)
+            let refusal = await failure {
+                try await test.call {
+                    var change = MachineChange()
+                    change.life.onExpiry = .suspend
+                    return try await $0.machines.change(stored.metadata.name, change)
+                }
+            }
+            #expect(refusal?.remedy == "use --on-expiry stop")
         }
     }
 
@@ -60,6 +68,7 @@ import Testing
                 await code([("/a", "/b"), ("/c", "/b/")])?.message == "two file systems are mounted at /b")
             #expect(await code([("/a", "/scratch")]) { $0.scratch = ScratchDisk("64M") }?.code == .invalid)
             #expect(await code((0...SharedFolder.limit).map { ("/a", "/b\($0)") })?.code == .invalid)
+            #expect(await code([("/a", "/b")]) { $0.onExpiry = .suspend }?.remedy == "use --on-expiry stop")
             let driver = await code([("/a", "/b")]) { $0.driver = .firecracker }
             #expect(driver?.code == .unsupported)
             #expect(driver?.message == "the firecracker driver does not support shared directories")

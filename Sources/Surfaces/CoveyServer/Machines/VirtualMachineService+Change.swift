@@ -21,6 +21,7 @@ extension VirtualMachineService {
         try await context.preferNode(of: machine)
         let validation = try await context.validation(on: machine.status.node)
         try validation.check(change)
+        try validation.check(onExpiry: change.life.onExpiry, shares: machine.spec.shares)
         if let disk = change.disk { try await context.checkResize(of: machine, to: disk) }
         let (resolution, tenant) = (MachineResolution(context), try Tenant(named: request.tenant))
         let asked = change.fingerprint

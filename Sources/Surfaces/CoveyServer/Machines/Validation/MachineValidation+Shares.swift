@@ -8,6 +8,7 @@ extension MachineValidation {
     /// user's rights alone, when the machine starts.
     func check(shares spec: MachineSpec) throws(CoveyError) {
         guard !spec.shares.isEmpty else { return }
+        try check(onExpiry: spec.onExpiry, shares: spec.shares)
         guard spec.shares.count <= SharedFolder.limit else {
             throw CoveyError(
                 .invalid, "too many shared directories (\(spec.shares.count))",
@@ -35,6 +36,12 @@ extension MachineValidation {
                     remedy: "give each its own path")
             }
         }
+    }
+
+    func check(onExpiry: ExpiryAction?, shares: [SharedFolder]) throws(CoveyError) {
+        guard onExpiry == .suspend, !shares.isEmpty else { return }
+        throw CoveyError(
+            .unsupported, "a VM with a shared directory cannot be suspended at expiry", remedy: "use --on-expiry stop")
     }
 }
 
