@@ -112,6 +112,7 @@ let contracts: [Target] = [
     module("CoveyStorage", ["CoveyModel", "CoveySystem"]),
     module("CoveyNetwork", ["CoveyModel"]),
     module("CoveyPKI", ["CoveyModel", crypto, x509, asn1]),
+    module("CoveyRPC", [grpcCore]),
     module("CoveyTelemetry", ["CoveyModel", "CoveySystem", coreMetrics, tracing]),
 ]
 
@@ -124,7 +125,7 @@ let adapters: [Target] = [
         [
             "CoveyStore", "CoveySupervisor", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf,
             nioCore,
-            nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI",
+            nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI", "CoveyRPC",
         ]),
     module("CoveyQEMU", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyFirecracker", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
@@ -170,7 +171,10 @@ let surfaces: [Target] = [
     module("CoveyStacks", ["CoveyModel", yams]),
     module(
         "CoveyClient",
-        ["CoveyAPI", "CoveyModel", "CoveyPKI", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL, asyncAlgorithms]),
+        [
+            "CoveyAPI", "CoveyModel", "CoveyPKI", "CoveyRPC", "CoveySystem", grpcCore, grpcPosix, nioCore, nioSSL,
+            asyncAlgorithms,
+        ]),
     module(
         "CoveyHTTP",
         [
@@ -185,7 +189,7 @@ let surfaces: [Target] = [
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
             "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", nioWebSocket,
-            "CoveyArchive", "CDescriptors", "CResources", "CoveyGuestProtocol",
+            "CoveyArchive", "CDescriptors", "CResources", "CoveyGuestProtocol", "CoveyRPC",
         ]),
 ]
 
@@ -369,7 +373,7 @@ let suites: [Target] = [
             "CoveyHTTP", "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyRepositories", "CoveyNetwork", "CoveyModel",
             "CoveySystem",
             "CoveyTesting", "CoveyPKI", grpcCore, grpcInProcess, grpcPosix, grpcProtobuf, protobuf, logging,
-            "CoveyNode", "CoveyControl", subprocess,
+            "CoveyRPC", "CoveyNode", "CoveyControl", subprocess,
         ]),
     tests(
         "CoveyCLITests",

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyRPC
 internal import CoveySystem
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
@@ -23,7 +24,7 @@ enum EtcdLane: Int, CaseIterable, Sendable {
 
 /// One connection to one member.
 final class EtcdConnection: Sendable {
-    typealias Transport = HTTP2ClientTransport.Posix
+    typealias Transport = ResettingTransport<HTTP2ClientTransport.Posix>
 
     /// The most that one message may have: a range's page, or a fragment of a watch.
     static let messageLimit = 128 << 20
@@ -37,7 +38,7 @@ final class EtcdConnection: Sendable {
     /// cannot be used.
     init(_ endpoint: EtcdEndpoint, _ credentials: EtcdCredentials?) throws {
         self.endpoint = endpoint
-        let client = GRPCClient(transport: try EtcdTransport.make(endpoint, credentials))
+        let client = GRPCClient(transport: Transport(try EtcdTransport.make(endpoint, credentials)))
         let ended = Mark()
         self.client = client
         self.ended = ended

@@ -1,5 +1,6 @@
 internal import AsyncAlgorithms
 internal import CoveyAPI
+internal import CoveyRPC
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 
@@ -22,7 +23,8 @@ enum DaemonTransport: ClientTransport {
         _ body: (RPCStream<Inbound, Outbound>, ClientContext) async throws -> T
     ) async throws -> T {
         switch self {
-        case .socket(let socket): return try await socket.withStream(descriptor: descriptor, options: options, body)
+        case .socket(let socket):
+            return try await ResettingTransport(socket).withStream(descriptor: descriptor, options: options, body)
         case .inProcess(let api, let caller):
             let requests = Pipe<RPCRequestPart<Bytes>, RPCRequestPart<[UInt8]>> { part in
                 switch part {

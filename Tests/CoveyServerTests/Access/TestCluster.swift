@@ -2,6 +2,7 @@ import CoveyAPI
 import CoveyClient
 import CoveyModel
 import CoveyPKI
+import CoveyRPC
 import CoveyRepositories
 import CoveyStorage
 import CoveySystem
@@ -206,7 +207,7 @@ struct TestCluster: Sendable {
         let transport = try HTTP2ClientTransport.Posix(
             node: "127.0.0.1", port: hosts[node].port, name: "localhost",
             security: .tls { $0.trustRoots = NodeTLS.trusting(ca) })
-        return try await withGRPCClient(transport: transport, handleClient: body)
+        return try await withGRPCClient(transport: ResettingTransport(transport), handleClient: body)
     }
 }
 

@@ -15,7 +15,7 @@ struct AuditService: Covey_V1_Audit.SimpleServiceProtocol {
             RPC("Verify", .cluster((.audit, .read)), .get("audit/verify")),
         ], models: [ModelForm(Covey_V1_AuditEntry.self, AuditEntry.init)])
 
-    private typealias Client = Covey_V1_Audit.Client<HTTP2ClientTransport.Posix>
+    private typealias Client = Covey_V1_Audit.Client<PeerPool.Transport>
 
     let context: ServiceContext
     let log: AuditLog

@@ -1,5 +1,6 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import CoveyRPC
 package import CoveyRepositories
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
@@ -8,7 +9,8 @@ internal import Synchronization
 
 /// Connections to the other nodes: one to each, opened on first use and shared by all calls.
 package final class PeerPool: Sendable {
-    typealias Client = GRPCClient<HTTP2ClientTransport.Posix>
+    typealias Transport = ResettingTransport<HTTP2ClientTransport.Posix>
+    typealias Client = GRPCClient<Transport>
 
     private struct Connection {
         let client: Client
@@ -77,7 +79,7 @@ package final class PeerPool: Sendable {
             node: "\(address.ip)", port: address.port, name: NodeIdentity.dnsName(of: id), security: try tls.client())
         return connections.withLock { connections in
             if let open = connections[id] { return open.client }
-            let client = GRPCClient(transport: transport)
+            let client = GRPCClient(transport: Transport(transport))
             connections[id] = Connection(client: client, task: Task { try await client.runConnections() })
             return client
         }
