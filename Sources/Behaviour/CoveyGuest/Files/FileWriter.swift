@@ -72,6 +72,7 @@ struct FileWriter {
         for _ in 0..<6000 {
             if fcntl(file.raw, F_SETLK, &range) == 0 { return file.release() }
             guard errno == EAGAIN || errno == EACCES else { throw SystemError("lock", path) }
+            // This blocks the only thread of a process that serves one request.
             usleep(20_000)
         }
         throw CoveyError(.conflict, "another write to \(path) has not ended in two minutes", remedy: "try again later")
