@@ -91,6 +91,7 @@ struct RestoreTests {
                 let notes = try a.agent.node.notes
                 return notes.read(.vm, "\(id)").newest > 0 && notes.read(.volume, "\(volume)").newest > 0
             }
+            try await cluster.stop(lost)
             lost.simulated.reboot(as: "off")
             try await cluster.restore(backup, starting: cluster.hosts.filter { $0 !== lost })
             try await cluster.repositories.restores.excuse(lost.id)
