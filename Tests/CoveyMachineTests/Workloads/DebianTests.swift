@@ -4,14 +4,11 @@ import Testing
 /// One VM goes through all of it, because each boot of systemd is expensive.
 @Suite("Debian with systemd", .tags(.machine))
 struct DebianTests {
-    /// An emulated reboot of systemd can take 45 CPU seconds, and other suites may leave the VM a fifth of a core.
-    private let bootLimit = Duration.seconds(480)
-
     @Test("systemd comes up, a killed agent is replaced or reported, and reboot and power-off differ")
     func systemd() async throws { try await TestHost.withDebian(lifecycle) }
 
     private func lifecycle(_ host: TestHost) async throws {
-        try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: bootLimit)
+        try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: .seconds(180))
         try await agentDies(host)
         try await agentIsLost(host)
         try await systemIsUp(host, "deb")
@@ -26,12 +23,12 @@ struct DebianTests {
             """#
         try await host.succeed("exec", "deb", "--", "sh", "-ec", slowShutdown)
         try await host.succeed("exec", "-d", "deb", "--", "systemctl", "reboot")
-        let again = try await host.ready("deb", generation: 3, within: bootLimit)
+        let again = try await host.ready("deb", generation: 3, within: .seconds(180))
         #expect(again.status.restarts == 0)
         #expect(try await host.bootID("deb") != boot)
         try await systemIsUp(host, "deb")
         try await host.succeed("exec", "-d", "deb", "--", "systemctl", "poweroff")
-        let off = try await host.phase("deb", "stopped", within: bootLimit)
+        let off = try await host.phase("deb", "stopped", within: .seconds(120))
         #expect(off.status.lastEnd == "poweredOff")
         try await host.succeed("vm", "rm", "deb")
     }
@@ -69,15 +66,15 @@ struct DebianTests {
         #expect(try host.machineProcesses(before.id) == [before.status.pid])
         try await host.succeed("vm", "stop", "--timeout", "2s", "deb")
         #expect(try await host.inspect("deb").status.phase == "stopped")
-        try await host.succeed("vm", "start", "deb", limit: bootLimit)
+        try await host.succeed("vm", "start", "deb", limit: .seconds(180))
         try await host.ready("deb", generation: 2)
         #expect(try await host.succeed("exec", "deb", "--", "echo", "here").text == "here\n")
     }
 
     private func systemIsUp(_ host: TestHost, _ name: String) async throws {
-        try await eventually("systemd is up in \(name)", within: bootLimit) {
+        try await eventually("systemd is up in \(name)", within: .seconds(180)) {
             let state = try await host.run(
-                "exec", name, "--", "systemctl", "is-system-running", "--wait", limit: bootLimit
+                "exec", name, "--", "systemctl", "is-system-running", "--wait", limit: .seconds(180)
             ).text
             return ["running\n", "degraded\n"].contains(state)
         }
