@@ -66,9 +66,33 @@ struct FirecrackerMachineTests {
             await expectError(.conflict) { try await run.driver.destroy(other) }
             for _ in 0..<2 {
                 try await run.driver.destroy(machine.handle)
-                #expect(try listFolder(run.plan.runFolder).isEmpty && !fileExists("\(run.folder)/vmm"))
+                #expect(try listFolder(run.plan.runFolder).isEmpty && !fileExists("\(run.folder)/vmm-memory"))
                 #expect(try await run.supervisor.processes().isEmpty)
             }
+        }
+    }
+
+    @Test("a VM whose console log is in its run directory, like a copy guest, starts and leaves nothing")
+    func consoleInRunDirectory() async throws {
+        try await PlayedRun.with { run in
+            run.plan.consoleLog = "\(run.plan.runFolder)/console.log"
+            let machine = try await run.launch()
+            #expect(fileExists("\(run.plan.runFolder)/vmm/log"))
+            #expect(try run.owner("\(run.plan.runFolder)/vmm").user == PlayedRun.user)
+            #expect(try run.owner(parentFolder(machine.handle.memoryFile)).user == 0)
+            try await run.driver.destroy(machine.handle)
+            #expect(try listFolder(run.plan.runFolder).filter { $0 != "console.log" } == [])
+        }
+    }
+
+    @Test("destroying a VM of release 0.2.0 removes the memory directory that its handle names")
+    func releasedMemoryDirectory() async throws {
+        try await PlayedRun.with { run in
+            var handle = try await run.launch().handle
+            handle.memoryFile = "\(run.folder)/vmm/memory"
+            try makeFolder("\(run.folder)/vmm")
+            try await run.driver.destroy(handle)
+            #expect(!fileExists("\(run.folder)/vmm"))
         }
     }
 
@@ -137,7 +161,7 @@ struct FirecrackerMachineTests {
             var information = stat()
             try check("stat") { stat(path, &information) }
             #expect(run.supervisor.plays.first?.savedTo == UInt64(information.st_ino))
-            #expect(try listFolder("\(run.folder)/vmm").isEmpty)
+            #expect(try listFolder("\(run.folder)/vmm-memory").isEmpty)
             // What is kept elsewhere gets a copy.
             let other = SharedDescriptor(try openFile("\(runFolder)/saved", [.readWrite, .create, .exclusive]))
             try await machine.save(to: other, within: .seconds(30))

@@ -95,7 +95,7 @@ struct PlayedRun: Sendable {
     /// Expects that a run has left neither files nor processes, and its disks as they were.
     func expectNothingLeft(_ location: SourceLocation = #_sourceLocation) async throws {
         #expect(try listFolder(plan.runFolder).isEmpty, sourceLocation: location)
-        #expect(!fileExists("\(folder)/vmm"), sourceLocation: location)
+        #expect(!fileExists("\(folder)/vmm-memory"), sourceLocation: location)
         #expect(try await supervisor.processes().isEmpty, sourceLocation: location)
         #expect(try owner("\(folder)/root").user == 0, sourceLocation: location)
         #expect(try owner("\(folder)/tools").mode == 0o600, sourceLocation: location)

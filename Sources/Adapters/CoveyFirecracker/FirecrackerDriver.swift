@@ -76,7 +76,9 @@ package struct FirecrackerDriver: VMMDriver {
             if let input = handle.consoleInput { try removeFile(input) }
             try removeFile(handle.memoryFile)
             let memoryFolder = parentFolder(handle.memoryFile)
-            if memoryFolder.hasSuffix("/\(FirecrackerPlaces.folder)") { try removeTree(memoryFolder) }
+            // Handles that 0.2.0 wrote use the name of the working directory.
+            let names = [FirecrackerPlaces.memoryDirectory, FirecrackerPlaces.folder]
+            if names.contains(where: { memoryFolder.hasSuffix("/\($0)") }) { try removeTree(memoryFolder) }
         }
     }
 

@@ -6,8 +6,11 @@ internal import CoveyVMM
 /// path too, and what it makes itself lies in the folder that it is started in. Both are the same in every run, so that
 /// what a snapshot says of paths holds.
 struct FirecrackerPlaces: Hashable, Sendable {
-    /// The folder, in the run's, that Firecracker is started in and that its user owns; also the name of the other one.
+    /// The folder, in the run's, that Firecracker is started in and that its user owns.
     static let folder = "vmm"
+    /// The directory of ``memoryFile``, beside the console log. A copy guest has that log in its run directory, so the
+    /// name must differ from ``folder``.
+    static let memoryDirectory = "vmm-memory"
     /// The socket of its API.
     static let controlSocket = "api"
     /// The socket of the guest's vsock device.
@@ -48,7 +51,7 @@ extension LaunchPlan {
     var firecrackerFolder: String { "\(runFolder)/\(FirecrackerPlaces.folder)" }
     /// Where the VMM writes its machine's memory, as the daemon sees it.
     var firecrackerMemory: String {
-        "\(parentFolder(consoleLog))/\(FirecrackerPlaces.folder)/\(FirecrackerPlaces.memoryFile)"
+        "\(parentFolder(consoleLog))/\(FirecrackerPlaces.memoryDirectory)/\(FirecrackerPlaces.memoryFile)"
     }
 
     /// The handle of a Firecracker of this plan.
