@@ -19,20 +19,40 @@ package struct UnixGuestConnector: GuestConnector {
         let reactor = reactor
         let requestDeadline = requestDeadline
         return try await withDeadline(deadline, "waiting for the guest's hello on \(socket)") {
-            let stream: ByteStream
             do {
                 if let vsock = HybridVsock(socket) {
-                    stream = try await UnixGuestConnector.port(vsock, reactor)
-                } else {
-                    stream = try await ByteStream.connect(to: socket, reactor: reactor)
+                    return try await UnixGuestConnector.session(vsock, reactor, requestDeadline: requestDeadline)
                 }
+                let stream = try await ByteStream.connect(to: socket, reactor: reactor)
+                return try await UnixGuestConnector.open(stream, requestDeadline: requestDeadline)
             } catch let error as SystemError {
                 throw CoveyError(
                     .unavailable, "the guest's channel \(socket) cannot be reached",
                     remedy: "check that the VM is running",
                     cause: error)
             }
-            return try await UnixGuestConnector.open(stream, requestDeadline: requestDeadline)
+        }
+    }
+
+    /// Opens a session over vsock, and replaces a connection that stays silent.
+    ///
+    /// A restored guest can accept a connection before it handles the transport reset, which then drops it without
+    /// telling the host. The deadline doubles, so that a guest that is only slow still gets through.
+    /// Source: Firecracker, pull request 5882.
+    private static func session(_ vsock: HybridVsock, _ reactor: Reactor, requestDeadline: Duration) async throws
+        -> any GuestSession
+    {
+        var helloDeadline = Duration.milliseconds(500)
+        while true {
+            let stream = try await port(vsock, reactor)
+            do {
+                return try await withDeadline(helloDeadline, "the hello on \(vsock.text)") {
+                    try await open(stream, requestDeadline: requestDeadline)
+                }
+            } catch let error as CoveyError where error.code == .deadline {
+                stream.shutdown()
+                helloDeadline *= 2
+            }
         }
     }
 
