@@ -28,7 +28,7 @@ enter_build_directory() {
     if [ -z "${COVEY_COMMIT:-}" ] && [ -e .git ] && COVEY_COMMIT=$(git rev-parse HEAD); then
         [ -z "$(git --no-optional-locks status --porcelain)" ] || COVEY_COMMIT+=-dirty
     fi
-    export COVEY_COMMIT=${COVEY_COMMIT:-}
+    export COVEY_COMMIT=${COVEY_COMMIT:-} COVEY_KEEP_PACKAGES=1
     lock_cache package
     # SwiftPM notices changed flags and dependencies itself.
     toolchain=$(swift --version 2>&1; command -v swift; cat /etc/os-release)

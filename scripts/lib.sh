@@ -8,7 +8,7 @@ run_packages=(qemu-system-x86 qemu-system-common qemu-utils e2fsprogs busybox-st
 test_packages=(tmux protobuf-compiler libprotobuf-dev python3 jq xz-utils zstd gzip lz4 procps util-linux xfsprogs
     cpio docker-registry skopeo umoci iproute2 apache2-utils openssl dpkg-dev attr libcap2-bin curl
     etcd-client musl musl-tools openssh-client iptables shellcheck python3-venv python3-yaml python3-grpcio
-    python3-protobuf python3-seccomp chromium)
+    python3-protobuf python3-seccomp)
 proxy_variables=(HTTPS_PROXY HTTP_PROXY NO_PROXY https_proxy http_proxy no_proxy)
 
 say() { printf '==> %s\n' "$*"; }
@@ -132,11 +132,13 @@ END
     chmod +x $directory/keepalived
 }
 
-# Installs what tests the HTTP API and the web console into .build/web, and the sandbox clients into .build/sandboxes.
+need_sandbox_clients() { need_python_tools sandboxes e2b==2.68.0 e2b-code-interpreter==2.11.15 mcp==2.4.1; }
+
+# Installs what tests the HTTP API and the web console into .build/web and .build/nginx.
 need_web_tools() {
+    need_packages chromium
     need_python_tools web playwright==1.66.1 schemathesis==4.32.5 openapi-spec-validator==0.9.0 requests==2.34.2 \
         websockets==17.4
-    need_python_tools sandboxes e2b==2.68.0 e2b-code-interpreter==2.11.15 mcp==2.4.1
     # Installing nginx would start a service.
     [ -x .build/nginx/usr/sbin/nginx ] && return
     say "download nginx"

@@ -1,0 +1,63 @@
+"""The record of the soak's passes."""
+
+from gate import catalog, soak
+from gate.soak import Pass
+from support import Checkout
+
+
+def at(commit, seconds=60):
+    return Pass(commit, "2026-01-01", seconds)
+
+
+class SoakTests(Checkout):
+    def setUp(self):
+        super().setUp()
+        self.shards = {
+            name: catalog.group(catalog.matching(self.tests, pattern), soak.SOAK)
+            for name, pattern in {"docker": "LongDocker", "fork": "Fork", "run": "RunTests"}.items()
+        }
+
+    def stale(self):
+        return soak.stale(self.shards, soak.read_passes(), self.impact)
+
+    def test_a_shard_is_stale_until_it_passes_and_after_its_sources_change(self):
+        self.assertEqual(self.stale(), ["docker", "fork", "run"])
+        for name in self.shards:
+            soak.record_pass(name, at(self.first))
+        self.write("docs/page.md")
+        self.commit()
+        self.assertEqual(self.stale(), [])
+        self.write("Sources/Docker/Route.swift")
+        self.assertEqual(self.stale(), ["docker"])
+
+    def test_the_oldest_comes_first(self):
+        soak.record_pass("fork", at(self.first))
+        soak.record_pass("docker", at(self.commit()))
+        soak.record_pass("run", at("0123456789"))
+        self.write("Package.swift")
+        self.assertEqual(self.stale(), ["run", "fork", "docker"])
+
+    def test_a_release_needs_a_pass_after_the_release_before(self):
+        previous = self.commit()
+        between = self.commit()
+        release = self.commit()
+        commits = {
+            "old": self.first,
+            "previous": previous,
+            "between": between,
+            "release": release,
+            "later": self.commit(),
+        }
+        passes = {name: at(commit) for name, commit in commits.items()}
+        missing = soak.not_passed_between(previous, release, [*passes, "never"], passes)
+        self.assertEqual(missing, ["old", "previous", "later", "never"])
+
+    def test_a_shard_over_the_limit_is_reported(self):
+        passes = {"docker": at(self.first, soak.MOST_SECONDS + 1), "fork": at(self.first, soak.MOST_SECONDS)}
+        (problem,) = soak.problems(self.tests, self.shards, passes)
+        self.assertIn("docker took 1201 s", problem)
+
+    def test_a_long_test_without_a_shard_is_reported(self):
+        del self.shards["docker"]
+        (problem,) = soak.problems(self.tests, self.shards, {})
+        self.assertIn("nothing runs CoveyMachineTests.LongDockerTests/works()", problem)

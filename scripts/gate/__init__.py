@@ -1,0 +1,1 @@
+"""What `./test` selects, prepares, runs and records."""

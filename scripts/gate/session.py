@@ -1,0 +1,141 @@
+"""One run of `./test`: its stages, cheapest first. A stage that fails ends the run."""
+
+import argparse
+import os
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+from gate import catalog, costs, failures, slots, soak
+from gate.catalog import END_SHARED_HOST, END_TO_END, Job
+from gate.changes import Impact
+from gate.checkout import changed_since, git
+from gate.preparation import Preparation, StageFailed
+from gate.slots import Result
+from gate.soak import tests_of
+
+
+class Session:
+    def __init__(self, options: argparse.Namespace, directory: Path) -> None:
+        self.options = options
+        self.prepare = Preparation(directory)
+        self.results: list[Result] = []
+
+    def run_stages(self, jobs: list[Job], checks: bool, quickstart: bool) -> None:
+        """`checks` adds the static checks and those of the interfaces. `quickstart` installs the programs with it."""
+        if checks:
+            self.prepare.announce("checks")
+            self.prepare.step("checks")
+        if not jobs:
+            return
+        self.prepare.announce("build")
+        self.prepare.build(tests_of(jobs), ["covey"] if checks else [])
+        if checks:
+            self.prepare.announce("interfaces")
+            self.prepare.step("interfaces")
+        self.run_stage("component suites", [job for job in jobs if not job.name.startswith(END_TO_END)])
+        if quickstart:
+            self.prepare.announce("quickstart")
+            self.prepare.step("quickstart")
+        self.run_stage("end-to-end suites", [job for job in jobs if job.name.startswith(END_TO_END)])
+
+    def run_stage(self, stage: str, jobs: list[Job]) -> None:
+        if not jobs:
+            return
+        self.install(jobs)
+        if self.options.repeat is None:
+            self.run_or_fail(stage, jobs)
+            return
+        with slots.cpu_load():
+            for number in range(1, self.options.repeat + 1):
+                # The first failure ends the rounds, so that its log is kept.
+                self.run_or_fail(f"{stage}, round {number} of {self.options.repeat} under load", jobs)
+
+    def run_or_fail(self, stage: str, jobs: list[Job]) -> None:
+        if not self.run_jobs(stage, jobs):
+            raise StageFailed(stage)
+
+    def install(self, jobs: list[Job]) -> None:
+        self.prepare.install(tests_of(jobs))
+        if any(job.name.startswith(END_TO_END) for job in jobs):
+            self.prepare.step("programs")
+
+    def run_jobs(self, stage: str, jobs: list[Job]) -> bool:
+        self.prepare.announce(stage)
+        results = slots.run(jobs, self.options.jobs)
+        self.results += results
+        failures.update(results, os.environ["COVEY_BUILD"], os.environ["COVEY_SEED"])
+        return not any(result.failed for result in results)
+
+    def run_shards(self, shards: dict[str, list[Job]], impact: Impact) -> None:
+        """Runs whole shards in order, and records each pass. A failure does not stop the others."""
+        commit = git("rev-parse", "--short=10", "HEAD")
+        uncommitted = changed_since("HEAD")
+        self.prepare.announce("build")
+        self.prepare.build([test for jobs in shards.values() for test in tests_of(jobs)], [])
+        seconds_left = float("inf") if self.options.minutes is None else self.options.minutes * 60
+        passes = soak.read_passes()
+        failed: list[str] = []
+        for name, jobs in shards.items():
+            if seconds_left <= 0 or (name in passes and passes[name].seconds > seconds_left):
+                print(f"==> shard {name} does not fit in the remaining time", flush=True)
+                continue
+            self.install(jobs)
+            # Later builds read the checkout again, so an edit up to here may be in the programs.
+            uncommitted += changed_since(commit)
+            start = time.monotonic()
+            passed = self.run_jobs(f"shard {name}", jobs)
+            seconds = time.monotonic() - start
+            seconds_left -= seconds
+            if not passed:
+                failed.append(name)
+            elif impact.select(uncommitted, tests_of(jobs)):
+                print(f"{name} passed, but is not recorded: uncommitted changes affect it")
+            else:
+                today = datetime.now(UTC).date().isoformat()
+                soak.record_pass(name, soak.Pass(commit, today, round(seconds * self.scale())))
+                print(f"{name} passed in {seconds:.0f} s; commit {soak.PASSES}")
+        if failed:
+            raise StageFailed(f"shard {', '.join(failed)}")
+
+    def scale(self) -> float:
+        return costs.scale([result.calibration for result in self.results])
+
+    def measured_costs(self) -> dict[str, costs.Record]:
+        """The scaled cost of each gate suite that passed as a whole."""
+        gate = catalog.group(catalog.in_gate(catalog.all_tests()), {})
+        scale = self.scale()
+        return {
+            job.name: costs.Record(
+                round(cost.seconds * scale), round(cost.cpu_seconds * scale), cost.boots, len(job.tests)
+            )
+            for job, failed, cost, _, _ in self.results
+            if job in gate and not failed
+        }
+
+    def record_costs(self) -> None:
+        measured = self.measured_costs()
+        costs.write(costs.read() | measured)
+        print(f"recorded {len(measured)} suites in {costs.COSTS}; only whole gate suites that passed are recorded")
+
+    def summarize(self, compares_costs: bool) -> None:
+        if not self.results:
+            return
+        # CI may keep only the end of the output.
+        if summaries := [result.summary for result in self.results if result.failed]:
+            print("Failed suites (./test --failed repeats their failures):", *summaries, sep="\n")
+        if compares_costs:
+            recorded = costs.read()
+            for name, cost in self.measured_costs().items():
+                if name in recorded and cost.cpu_seconds > recorded[name].cpu_seconds * 1.5 + 10:
+                    print(
+                        f"warning: {name} cost {cost.cpu_seconds} CPU s, but {recorded[name].cpu_seconds} are recorded"
+                    )
+        tests = sum(len(result.job.tests) for result in self.results if END_SHARED_HOST not in result.job.tests)
+        failed = sum(len(result.failed) for result in self.results)
+        cpu_seconds = sum(result.cost.cpu_seconds for result in self.results)
+        print(
+            f"{max(tests - failed, 0)} passed, {failed} failed or skipped, in {cpu_seconds} CPU s "
+            f"({cpu_seconds * self.scale():.0f} on the reference host) "
+            f"and {sum(result.cost.boots for result in self.results)} boots; COVEY_SEED={os.environ['COVEY_SEED']}"
+        )

@@ -1,0 +1,122 @@
+"""The shards of the soak, and the record of their last passes."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from gate import catalog
+from gate.catalog import Job, matching
+from gate.changes import Impact
+from gate.checkout import changed_since, git, is_ancestor, is_commit, read_columns, write_rows
+
+PASSES = Path("Tests/soak-passes.txt")
+# On the reference host, without builds.
+MOST_SECONDS = 20 * 60
+SOAK = {"COVEY_SOAK": "1"}
+
+# Tests that run with COVEY_SOAK, which raises the counts of some.
+LONG_SHARDS = {
+    "availability": r"\.LongAvailabilityTests/",
+    "cluster": r"\.(LongAddress|LongCluster|LongQuota|OwnCluster|TwoDaemons)Tests/",
+    "debian13": r"\.LongDebian13Tests/",
+    "docker": r"\.LongDockerTests/",
+    "docker-api": r"\.LongDockerAPITests/(?!dockerPy)",
+    "docker-py": r"\.LongDockerAPITests/dockerPy",
+    "etcd": r"EtcdStoreTests\.(?!EtcdSoak|EtcdConformance)",
+    "etcd-chaos": r"\.EtcdSoakTests/",
+    "etcd-conformance": r"\.EtcdConformanceTests/",
+    "firecracker": r"\.LongFirecracker\w*Tests/",
+    "histories": r"\.HistoryTests/",
+    "histories-real": r"\.LongHistoryTests/",
+    "kvm": r"\.LongKVMTests/",
+    "memory": r"\.MemoryTests/filled",
+    "package": r"\.LongPackageTests/",
+    "runbook": r"\.LongRunbookTests/",
+    "sandboxes": r"\.LongSandboxTests/",
+    "sessions": r"\.Long(Workspace|Terminal|Fork)Tests/",
+    "simulation": r"\.((Failover|Cluster)Simulation|QEMUMigration)Tests/",
+    "software": r"\.Long(Data|CloudInit|SSH)Tests/",
+    "stress-recovery": r"MachineTests\.(BusyHost|FaultPoint|Kill)Tests/|BootTests/busyHost",
+    "stress-sessions": r"MachineTests\.(Console|Copy|SSH|Workspace)Tests/",
+    "stress-storage": r"MachineTests\.(BootTemplate|Registry|Snapshot)Tests/",
+    "tasks": r"\.BatchTests/life",
+    "upgrade": r"\.Long(Cluster)?UpgradeTests/",
+}
+# The variants of Tests/soak-only.txt that no shard above runs.
+VARIANT_SHARDS = {
+    "variants-1": r"^(?!CoveyMachineTests)",
+    "variants-2": r"MachineTests\.[A-O]",
+    "variants-3": r"MachineTests\.[P-Z]",
+}
+# The gate's end-to-end tests, with the daemon's state on etcd.
+ON_ETCD_SHARDS = {
+    "on-etcd-1": r"MachineTests\.[A-O]",
+    "on-etcd-2": r"MachineTests\.(?!Sandbox)[P-Z]",
+}
+NAMES = sorted([*LONG_SHARDS, *VARIANT_SHARDS, *ON_ETCD_SHARDS])
+
+
+class Pass(NamedTuple):
+    commit: str
+    date: str
+    seconds: int
+
+
+def shards(tests: list[str]) -> dict[str, list[Job]]:
+    found = {name: catalog.group(matching(tests, pattern), SOAK) for name, pattern in LONG_SHARDS.items()}
+    taken = {test for jobs in found.values() for test in tests_of(jobs)}
+    variants = [test for test in catalog.variants(tests) if test not in taken]
+    for name, pattern in VARIANT_SHARDS.items():
+        found[name] = catalog.group(matching(variants, pattern), SOAK)
+    for name, pattern in ON_ETCD_SHARDS.items():
+        found[name] = catalog.group(matching(catalog.in_gate(tests), pattern), {"COVEY_TEST_STORE": "etcd"})
+    return found
+
+
+def tests_of(jobs: list[Job]) -> list[str]:
+    return [test for job in jobs for test in job.tests]
+
+
+def read_passes() -> dict[str, Pass]:
+    rows = read_columns(PASSES, r"[0-9a-f]+ \S+ \d+")
+    return {name: Pass(commit, date, int(seconds)) for name, (commit, date, seconds) in rows.items()}
+
+
+def record_pass(name: str, passed: Pass) -> None:
+    passes = read_passes() | {name: passed}
+    write_rows(PASSES, [f"{name:18} {row.commit} {row.date} {row.seconds:5}" for name, row in passes.items()])
+
+
+def stale(shards: dict[str, list[Job]], passes: dict[str, Pass], impact: Impact) -> list[str]:
+    """The shards that a change since their last pass can affect. Those without a pass come first, then the oldest."""
+    ages: dict[str, int] = {}
+    for name, jobs in shards.items():
+        last = passes.get(name)
+        if last is None or not is_commit(last.commit):
+            ages[name] = 0
+        elif impact.select(changed_since(last.commit), tests_of(jobs)):
+            ages[name] = int(git("rev-list", "--count", last.commit))
+    return sorted(ages, key=lambda name: (ages[name], name))
+
+
+def not_passed_between(previous: str, release: str, names: list[str], passes: dict[str, Pass]) -> list[str]:
+    """The shards whose last pass is not on a commit after one release, up to and including the next."""
+
+    def is_between(commit: str) -> bool:
+        return is_ancestor(commit, release) and is_ancestor(previous, commit) and not is_ancestor(commit, previous)
+
+    return [name for name in names if name not in passes or not is_between(passes[name].commit)]
+
+
+def problems(tests: list[str], shards: dict[str, list[Job]], passes: dict[str, Pass]) -> list[str]:
+    run = {*catalog.in_gate(tests), *matching(tests, catalog.REAL_VMM)}
+    run |= {test for jobs in shards.values() for test in tests_of(jobs)}
+    found = [f"nothing runs {test}; add it to a shard in scripts/gate/soak.py" for test in tests if test not in run]
+    found += [f"the shard {name} has no tests" for name, jobs in shards.items() if not jobs]
+    for name, last in passes.items():
+        if name not in shards:
+            found.append(f"{PASSES}: there is no shard {name}; delete its row")
+        elif last.seconds > MOST_SECONDS:
+            found.append(
+                f"{PASSES}: {name} took {last.seconds} s, over {MOST_SECONDS}; split it, or rerun on a quiet host"
+            )
+    return found
