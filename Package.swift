@@ -271,6 +271,13 @@ let executables: [Target] = [
         name: "covey-disk-check",
         dependencies: ["CoveyDiskConformance", "CoveyRootDisks", "CoveyModel", "CoveySystem"],
         swiftSettings: common, linkerSettings: staticExecutable),
+    // The conformance suite of drivers as a program, for a nested VM that has KVM.
+    .executableTarget(
+        name: "covey-driver-check",
+        dependencies: [
+            "CoveyFirecracker", "CoveyGuardClient", "CoveyTesting", "CoveyVMM", "CoveyModel", "CoveySystem",
+        ],
+        swiftSettings: common, linkerSettings: writesProfile),
 ]
 
 let testing: [Target] = [
@@ -385,7 +392,7 @@ let suites: [Target] = [
     tests(
         "CoveyMachineTests",
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
-        exclude: ["Docker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
+        exclude: ["Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.
@@ -404,7 +411,7 @@ let benchmarks: [Target] = [
 let programsOfTests = [
     "CoveyArtifactsTests": ["covey-disk-check"],
     "CoveyGuardTests": ["covey-guard"],
-    "CoveyMachineTests": ["covey-guard", "covey-guest", "covey-disk-check"],
+    "CoveyMachineTests": ["covey-guard", "covey-guest", "covey-disk-check", "covey-driver-check"],
 ]
 
 let layers: KeyValuePairs = [
@@ -432,9 +439,12 @@ if let only = Context.environment["COVEY_ONLY"] {
     targets.removeAll { !wanted.contains($0.name) }
 }
 
-let usesPackages = targets.contains { target in
-    target.dependencies.contains { if case .productItem = $0 { true } else { false } }
-}
+// SwiftPM deletes the checkouts of packages that are no longer declared, so the shared build directory keeps them all.
+let usesPackages =
+    Context.environment["COVEY_KEEP_PACKAGES"] != nil
+    || targets.contains { target in
+        target.dependencies.contains { if case .productItem = $0 { true } else { false } }
+    }
 let programs = ["covey", "covey-guard", "covey-guest"].filter { name in targets.contains { $0.name == name } }
 
 let package = Package(

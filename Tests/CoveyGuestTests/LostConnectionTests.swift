@@ -2,6 +2,7 @@ import CoveyGuestChannel
 import CoveyGuestProtocol
 import CoveyModel
 import CoveySystem
+import Glibc
 import Testing
 
 @Suite("A vsock connection that the guest accepts and then loses", .timeLimit(.minutes(10)))
@@ -10,7 +11,8 @@ struct LostConnectionTests {
     func replaced() async throws {
         try await withAgent(listens: true) { agent in
             let path = "\(agent.folder)/vsock"
-            let listener = SharedDescriptor(try listenUnix(path))
+            let listener = try listenUnix(path).release()
+            defer { close(listener) }
             let socket = HybridVsock(socket: path, port: HybridVsock.agentPort).text
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask {
@@ -29,9 +31,9 @@ struct LostConnectionTests {
     }
 
     /// Accepts a connection and confirms its `CONNECT`, as the VMM does.
-    private static func accept(_ listener: SharedDescriptor, _ reactor: Reactor) async throws -> ByteStream {
-        try await reactor.readable(listener.raw)
-        guard let accepted = try acceptUnix(listener.raw) else {
+    private static func accept(_ listener: Int32, _ reactor: Reactor) async throws -> ByteStream {
+        try await reactor.readable(listener)
+        guard let accepted = try acceptUnix(listener) else {
             throw CoveyError(.failure, "no connection is waiting")
         }
         let stream = try ByteStream(accepted, reactor: reactor)
@@ -41,7 +43,7 @@ struct LostConnectionTests {
     }
 
     /// Connects each further connection to the agent. On a busy host the connector may give up on some of these too.
-    private static func relay(_ listener: SharedDescriptor, to agent: AgentHarness) async throws {
+    private static func relay(_ listener: Int32, to agent: AgentHarness) async throws {
         try await withThrowingDiscardingTaskGroup { group in
             while !Task.isCancelled {
                 guard let host = try? await accept(listener, agent.reactor) else { continue }

@@ -11,10 +11,14 @@ struct Programs: Sendable {
     let kernelPackage: String
 
     var covey: String { "\(folder)/covey" }
+    /// The kernel package's file name, which has its version.
+    var kernelName: String { String(kernelPackage.dropFirst(parentFolder(kernelPackage).count + 1)) }
 
     /// The top of the repository, where the tests are started.
     static let checkout = FileManager.default.currentDirectoryPath
-    private static let needed = ["covey", "covey-guard", "covey-guest", "covey-disk-check"]
+    /// These are never installed, so they come from the test build.
+    private static let checkers = ["covey-disk-check", "covey-driver-check"]
+    private static let needed = ["covey", "covey-guard", "covey-guest"] + checkers
 
     /// Errors: ``ErrorCode/notFound`` for a program that was not built.
     static func shared() async throws -> Programs {
@@ -22,7 +26,7 @@ struct Programs: Sendable {
         let installed: String? = getenv("COVEY_PROGRAMS").map { String(cString: $0) }
         let folder = try await RunCache.directory("programs") { directory in
             var files: [String] = needed.map { name in
-                let source: String = name == "covey-disk-check" ? beside : installed ?? beside
+                let source: String = checkers.contains(name) ? beside : installed ?? beside
                 return "\(source)/\(name)"
             }
             if installed == nil { files.append("\(beside)/covey-guest.stripped") }

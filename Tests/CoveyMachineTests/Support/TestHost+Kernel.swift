@@ -35,19 +35,24 @@ extension TestHost {
     func start(copying source: String) async throws {
         let script = """
             cp -a "$1/state" "$1/images" "$2/"
-            cp -al "$1/kernels" "$2/"
+            cp -al "$1/kernels" "$2/" 2>/dev/null || cp -a "$1/kernels" "$2/"
             jq --arg id "$3" '.instance = $id' "$1/state/identity.json" >"$2/state/identity.json"
             """
         try await runScript(script, source, root, "\(InstanceID(random: .random(in: .min ... .max)))")
         try await start()
     }
 
+    /// Stops the daemon, and copies what ``start(copying:)`` needs into a directory.
+    func saveRoot(to directory: String) async throws {
+        try await stopDaemon()
+        try await runScript(#"cp -a "$1/state" "$1/images" "$1/kernels" "$2/""#, root, directory)
+    }
+
     private static func template() async throws -> String {
         try await RunCache.directory("root") { directory in
             try await TestHost.with(networking: false) { host in
                 try await host.importKernel()
-                try await host.stopDaemon()
-                try await runScript(#"cp -a "$1/state" "$1/images" "$1/kernels" "$2/""#, host.root, directory)
+                try await host.saveRoot(to: directory)
             }
         }
     }
