@@ -9,7 +9,7 @@ from pathlib import Path
 from gate import catalog
 from gate.catalog import END_SHARED_HOST, matching
 from gate.checkout import UsageError
-from gate.slots import COMMAND
+from gate.slots import command
 
 # The steps of scripts/prepare-tests, each with the tests that need it.
 STEPS = {
@@ -68,7 +68,7 @@ class Preparation:
         only = [] if len(expected) == len(catalog.all_tests()) else [",".join(sorted(targets) + programs)]
         self.step("build", *only)
         environment = os.environ | {"LLVM_PROFILE_FILE": os.devnull}
-        listed = subprocess.check_output([*COMMAND, "--list-tests"], env=environment, text=True)
+        listed = subprocess.check_output([*command(), "--list-tests"], env=environment, text=True)
         # A test whose suite and name are also in another target is listed with its source location.
         built = {re.sub(r"/[^/]+:\d+:\d+$", "", test) for test in listed.splitlines()}
         if different := (built - {END_SHARED_HOST}) ^ expected:

@@ -80,9 +80,11 @@ class Session:
             if seconds_left <= 0 or (name in passes and passes[name].seconds > seconds_left):
                 print(f"==> shard {name} does not fit in the remaining time", flush=True)
                 continue
+            prepared = len(self.prepare.done)
             self.install(jobs)
-            # Later builds read the checkout again, so an edit up to here may be in the programs.
-            uncommitted += changed_since(commit)
+            if len(self.prepare.done) > prepared:
+                # A build has read the checkout again, so an edit up to here may be in the programs.
+                uncommitted += changed_since(commit)
             start = time.monotonic()
             passed = self.run_jobs(f"shard {name}", jobs)
             seconds = time.monotonic() - start

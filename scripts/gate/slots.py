@@ -17,7 +17,6 @@ from gate.catalog import ALONE, END_SHARED_HOST, Job
 from gate.process_cost import Cost, measure
 
 LOGS = Path(".build-test/logs")
-COMMAND = [".build-test/release/coveyPackageTests.xctest", "--testing-library", "swift-testing"]
 # A failure's first line, and the indented lines that continue it.
 FAILURE = r"(?m)^.*(?:✘.* recorded an issue|↳ (?!Testing Library|Target Platform)|➜|Fatal).*(?:\n  .*){0,40}"
 # Suites that are recorded below this many seconds start first, so that their failures are seen at once.
@@ -32,6 +31,11 @@ class Result(NamedTuple):
     summary: str
 
 
+def command() -> list[str]:
+    """Runs the tests that the build step of scripts/prepare-tests has provided."""
+    return [os.environ["COVEY_TEST_BUNDLE"], "--testing-library", "swift-testing"]
+
+
 def passed_tests(report: Path) -> set[str]:
     try:
         cases = list(ElementTree.parse(report).iter("testcase"))
@@ -43,7 +47,7 @@ def passed_tests(report: Path) -> set[str]:
 
 def run_job(job: Job) -> Result:
     log = LOGS / f"{job.name}.log"
-    report = LOGS / f"{job.name}.xml"
+    report = Path(os.environ["COVEY_TEST_CACHE"], f"report-{os.getpid()}.xml")
     report.unlink(missing_ok=True)
     # A flat alternation of whole ids is slow to match, so a job names its tests below their common prefix.
     prefix = os.path.commonprefix(job.tests)
@@ -55,7 +59,7 @@ def run_job(job: Job) -> Result:
         minutes += int(os.environ.get("COVEY_HISTORIES", "0")) // 2
     deadline = ["timeout", "--foreground", "--kill-after=30", f"{minutes}m"]
     calibration = costs.calibrate()
-    status, cost = measure([*deadline, *COMMAND, *arguments, width], os.environ | job.environment, log)
+    status, cost = measure([*deadline, *command(), *arguments, width], os.environ | job.environment, log)
     passed = passed_tests(report)
     failed = [test for test in job.tests if test not in passed]
     if status != 0 and not failed:
