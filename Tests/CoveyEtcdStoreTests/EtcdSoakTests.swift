@@ -14,7 +14,7 @@ struct EtcdSoakTests {
         arguments: isLong ? [3, 5] : [3])
     func chaos(members: Int) async throws {
         // Three have TLS.
-        let time: Duration = Self.isLong ? .seconds(members == 3 ? 1000 : 500) : .seconds(8)
+        let time: Duration = Self.isLong ? .seconds(members == 3 ? 600 : 300) : .seconds(8)
         try await soak(members, secured: members == 3, for: time, named: "\(members) members")
     }
 

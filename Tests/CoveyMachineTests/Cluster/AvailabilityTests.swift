@@ -5,12 +5,18 @@ import Testing
 
 @Suite("VMs move between hosts, and never run twice", .tags(.machine))
 struct AvailabilityTests {
-    @Test("they are migrated and drained, and fail over from a frozen daemon and from a dead host")
+    /// The monitoring steps share this cluster, because forming one is expensive.
+    @Test("they are monitored, migrated and drained, and fail over from a frozen daemon and from a dead host")
     func life() async throws {
-        try await LocalCluster.with(settings: ["COVEY_MACHINE_BOOT_TEMPLATES": "0"]) { cluster in
+        var settings = ClusterMonitor.settings
+        settings["COVEY_MACHINE_BOOT_TEMPLATES"] = "0"
+        try await LocalCluster.with(settings: settings) { cluster in
             let a = cluster.a
             try await cluster.form()
+            let monitor = try await ClusterMonitor(cluster)
             try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await MonitoringSteps(cluster: cluster, monitor: monitor).run()
+            try await monitor.stop()
             try await a.succeed("volume", "create", "data", "--size", "64M")
             let refused = try await a.run("vm", "create", "--ha", "--volume", "data:/data", "busybox")
             #expect(refused.code == 2 && refused.error.contains("--replicate"), "\(refused)")

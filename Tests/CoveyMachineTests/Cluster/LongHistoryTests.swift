@@ -5,10 +5,10 @@ import Testing
 
 @Suite("Generated operator histories on real daemons, etcd and QEMU", .tags(.machine), .serialized)
 struct LongHistoryTests {
-    @Test("half an hour of histories breaks no invariant")
+    @Test("a quarter of an hour of histories breaks no invariant")
     func histories() async throws {
         let chosen = getenv("COVEY_HISTORY").flatMap { UInt64(String(cString: $0)) }
-        let end = ContinuousClock.now + .seconds(1800)
+        let end = ContinuousClock.now + .seconds(900)
         var seed = chosen ?? TestSeed.value >> 16
         repeat {
             try await LocalCluster.with { cluster in

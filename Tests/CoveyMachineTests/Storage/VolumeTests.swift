@@ -51,10 +51,11 @@ extension TestHost {
     }
 }
 
-@Suite("Volumes in machines", .tags(.machine), .serialized, .host(templates: false))
+@Suite("Volumes in machines", .tags(.machine), .serialized, .sharedHost)
 struct VolumeTests {
     @Test(
-        "what was written is there for the next machine, whoever was killed in between, and who may read cannot write")
+        "what was written is there for the next machine, whoever was killed in between, and who may read cannot write",
+        .host(templates: false))
     func survives() async throws {
         let host = try await TestHost.current()
         try await host.succeed("volume", "create", "keep", "--size", "64M")
@@ -189,7 +190,7 @@ struct VolumeTests {
     }
 
     @Test(
-        "the daemon dies at a step of a volume's life: the next one brings it to its end",
+        "the daemon dies at a step of a volume's life: the next one brings it to its end", .host(templates: false),
         arguments: ["volume.made", "volume.grown", "volume.removed"])
     func killed(_ point: String) async throws {
         let host = try await TestHost.current()

@@ -55,9 +55,14 @@ struct ClusterMonitor {
             """
             \(Self.tools)/usr/bin/prometheus --config.file prometheus.yml --storage.tsdb.path data \
                 --web.listen-address 127.0.0.1:9090 </dev/null >../prometheus.log 2>&1 &
+            echo $! >pids
             \(Self.tools)/bin/python3 collector.py </dev/null >spans 2>../collector.log &
+            echo $! >>pids
             """)
     }
+
+    /// Stops both before the cluster ends.
+    func stop() async throws { try await shell("xargs kill <pids") }
 
     @discardableResult
     func shell(_ script: String) async throws -> Outcome {

@@ -14,7 +14,7 @@ enum RunCache {
         try await directory(name, below: root, fill: fill)
     }
 
-    /// A fixture that does not depend on the product. `COVEY_FIXTURES` keeps it between runs.
+    /// A fixture that `COVEY_FIXTURES` keeps between runs.
     ///
     /// - Parameters:
     ///   - name: The start of its directory's name.

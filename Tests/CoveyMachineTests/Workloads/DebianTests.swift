@@ -1,16 +1,27 @@
 import CoveyModel
 import Testing
 
-/// One VM goes through all of it, because each boot of systemd is expensive.
+/// One VM goes through most of it, because each boot of systemd is expensive.
 @Suite("Debian with systemd", .tags(.machine))
 struct DebianTests {
-    @Test("systemd comes up, a killed agent is replaced or reported, and reboot and power-off differ")
+    @Test("systemd comes up, a killed agent is replaced, and reboot and power-off differ")
     func systemd() async throws { try await TestHost.withDebian(lifecycle) }
 
-    private func lifecycle(_ host: TestHost) async throws {
+    @Test("an agent that is not replaced is reported, and the VM can be stopped and started")
+    func lostAgent() async throws {
+        try await TestHost.withDebian { host in
+            try await create(host)
+            try await agentIsLost(host)
+        }
+    }
+
+    private func create(_ host: TestHost) async throws {
         try await host.succeed("vm", "create", "--name", "deb", "--memory", "512M", "debian", limit: .seconds(180))
+    }
+
+    private func lifecycle(_ host: TestHost) async throws {
+        try await create(host)
         try await agentDies(host)
-        try await agentIsLost(host)
         try await systemIsUp(host, "deb")
         #expect(try await host.succeed("exec", "deb", "--", "cat", "/proc/1/comm").text == "systemd\n")
         #expect(
@@ -23,7 +34,7 @@ struct DebianTests {
             """#
         try await host.succeed("exec", "deb", "--", "sh", "-ec", slowShutdown)
         try await host.succeed("exec", "-d", "deb", "--", "systemctl", "reboot")
-        let again = try await host.ready("deb", generation: 3, within: .seconds(180))
+        let again = try await host.ready("deb", generation: 2, within: .seconds(180))
         #expect(again.status.restarts == 0)
         #expect(try await host.bootID("deb") != boot)
         try await systemIsUp(host, "deb")

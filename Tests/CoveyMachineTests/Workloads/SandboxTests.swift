@@ -5,11 +5,14 @@ import Testing
 @Suite("Clients of sandboxes", .tags(.machine))
 struct SandboxTests {
     @Test("the E2B SDK and an MCP client work, within their keys and limits")
-    func clients() async throws { try await SandboxClients.run(["sdk", "guards", "agent"], images: [.dev]) }
+    func clients() async throws { try await SandboxClients.run(["sdk.Sync", "guards", "agent"], images: [.dev]) }
 }
 
 @Suite("Clients of sandboxes, at length", .tags(.machine), .serialized)
 struct LongSandboxTests {
+    @Test("the E2B SDK's asynchronous classes work like the synchronous ones")
+    func asynchronous() async throws { try await SandboxClients.run(["sdk.Async"], images: [.dev]) }
+
     @Test("the code interpreter has state and charts")
     func interpreter() async throws { try await SandboxClients.run(["interpreter"], images: [.dev, .jupyter]) }
 
@@ -40,31 +43,42 @@ private enum SandboxClients {
             + ["\(Programs.checkout)/.build/sandboxes/bin/python", "-B", "-m", "unittest", "-v"] + modules
     }
 
-    /// The images are built by a daemon that reaches the package mirror, and used by one without a route out.
+    /// The daemon has no route out.
     static func run(_ modules: [String], images: [BuiltInImage]) async throws {
-        try await TestHost.with(start: false, networking: false, templates: false) { builder in
-            try await builder.startWithKernel()
-            for image in images {
-                try await builder.succeed("run", "--rm", image.rawValue, "tmux", "-V", limit: .seconds(1200))
-            }
-            try await builder.stopDaemon()
-            try await TestNetwork.with { network in
-                try await TestHost.with(in: network, start: false) { host in
-                    try await host.start(copying: builder.root)
-                    try await builder.start()
-                    let environment = [
-                        "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
-                    ]
-                    try await untilFirst {
-                        let outcome = try await runProgram(
-                            "env", network.enterHost + command(modules, host.programs, environment),
-                            limit: .seconds(1500))
-                        print(outcome.text)
-                        #expect(outcome.code == 0, "\(outcome.error)")
-                    } or: {
-                        try await restartOnRequest(host)
-                    }
+        let root = try await root(with: images)
+        try await TestNetwork.with { network in
+            try await TestHost.with(in: network, start: false) { host in
+                try await host.start(copying: root)
+                let environment = [
+                    "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
+                ]
+                try await untilFirst {
+                    let outcome = try await runProgram(
+                        "env", network.enterHost + command(modules, host.programs, environment), limit: .seconds(1500))
+                    print(outcome.text)
+                    #expect(outcome.code == 0, "\(outcome.error)")
+                } or: {
+                    try await restartOnRequest(host)
                 }
+            }
+        }
+    }
+
+    /// A daemon's root with a kernel and the images, each built by its first `run`. It is kept until the code that builds
+    /// or stores them changes.
+    private static func root(with images: [BuiltInImage]) async throws -> String {
+        let digest = try await runScript(
+            #"cd "$1/Sources"; shift; find "$@" -type f | sort | xargs cat | sha256sum"#, Programs.checkout,
+            "Adapters/CoveyArtifacts", "Adapters/CoveySQLiteStore", "Base/CoveyModel/Images",
+            "Behaviour/CoveyNode/Images", "Contracts/CoveyRepositories/Core", "Contracts/CoveyRepositories/Images"
+        ).text
+        let kernel = try await Programs.shared().kernelName
+        return try await RunCache.persistent("sandbox-root", recipe: "\(images) \(kernel) \(digest)") { directory in
+            try await TestHost.with(kernel: true, networking: false, templates: false) { builder in
+                for image in images {
+                    try await builder.succeed("run", "--rm", image.rawValue, "tmux", "-V", limit: .seconds(1200))
+                }
+                try await builder.saveRoot(to: directory)
             }
         }
     }

@@ -2,13 +2,15 @@
 
 import unittest
 
-from browser import BrowserTest
+from browser import BrowserTest, login_url
 from playwright.sync_api import expect
 
 
 class Drain(BrowserTest):
     def test_a_node_is_drained(self) -> None:
-        console = self.logged_in()
+        # The listener also serves Prometheus, so it has a certificate of the cluster's own CA.
+        console = self.open(ignore_https_errors=True)
+        console.log_in(login_url())
         expect(console.main).to_contain_text("3 of 3 voters")
         console.go("Nodes")
         console.choose("b", "Cordon")
