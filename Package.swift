@@ -81,7 +81,8 @@ func tests(
 ) -> Target {
     .testTarget(
         name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: strict,
-        linkerSettings: writesProfile)
+        // Every change links the test bundle again, for which gold takes a minute.
+        linkerSettings: [.unsafeFlags(["-use-ld=lld"])] + writesProfile)
 }
 
 // Arrows point down only; scripts/check-direction refuses any other edge.

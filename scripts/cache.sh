@@ -40,8 +40,12 @@ enter_build_directory() {
 
 # Runs `swift build`, with the checkout's paths in its diagnostics.
 swift_build() {
-    local line
-    swift build "$@" 2>&1 | while IFS= read -r line; do
+    local line name environment=(-u LLVM_PROFILE_FILE -u SWIFT_DETERMINISTIC_HASHING)
+    # SwiftPM compiles every package's manifest again if any variable has changed, such as the seed of a test run.
+    for name in "${!COVEY_@}"; do
+        case $name in COVEY_COMMIT | COVEY_COVERAGE | COVEY_KEEP_PACKAGES | COVEY_ONLY) ;; *) environment+=(-u "$name") ;; esac
+    done
+    env "${environment[@]}" swift build "$@" 2>&1 | while IFS= read -r line; do
         case $line in "$PWD"/[A-Z]*) line=$checkout${line#"$PWD"} ;; esac
         printf '%s\n' "$line"
     done

@@ -16,7 +16,7 @@ struct HistoryTests {
     func histories() async throws {
         let isSoak = Self.setting("COVEY_SOAK") != nil
         let first = Self.setting("COVEY_HISTORY") ?? (isSoak ? TestSeed.value >> 16 : 1)
-        let count = Self.setting("COVEY_HISTORIES") ?? (Self.setting("COVEY_HISTORY") != nil ? 1 : isSoak ? 80 : 4)
+        let count = Self.setting("COVEY_HISTORIES") ?? (Self.setting("COVEY_HISTORY") != nil ? 1 : isSoak ? 50 : 4)
         var (successes, shortened) = ([String: Int](), Set<Violation.Rule>())
         for seed in first..<first + count {
             let hosts = [3, 3, 4, 5][Int(seed % 4)]

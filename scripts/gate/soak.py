@@ -29,11 +29,13 @@ LONG_SHARDS = {
     "histories-real": r"\.LongHistoryTests/",
     "kvm": r"\.LongKVMTests/",
     "memory": r"\.MemoryTests/filled",
+    "migration": r"\.QEMUMigrationTests/",
     "package": r"\.LongPackageTests/",
     "runbook": r"\.LongRunbookTests/",
     "sandboxes": r"\.LongSandboxTests/",
     "sessions": r"\.Long(Workspace|Terminal|Fork)Tests/",
-    "simulation": r"\.((Failover|Cluster)Simulation|QEMUMigration)Tests/",
+    "simulation-cluster": r"\.ClusterSimulationTests/",
+    "simulation-failover": r"\.FailoverSimulationTests/",
     "software": r"\.Long(Data|CloudInit|SSH)Tests/",
     "stress-recovery": r"MachineTests\.(BusyHost|FaultPoint|Kill)Tests/|BootTests/busyHost",
     "stress-sessions": r"MachineTests\.(Console|Copy|SSH|Workspace)Tests/",
@@ -44,8 +46,9 @@ LONG_SHARDS = {
 # The variants of Tests/soak-only.txt that no shard above runs.
 VARIANT_SHARDS = {
     "variants-1": r"^(?!CoveyMachineTests)",
-    "variants-2": r"MachineTests\.[A-O]",
-    "variants-3": r"MachineTests\.[P-Z]",
+    "variants-2": r"MachineTests\.[A-L]",
+    "variants-3": r"MachineTests\.[M-R]",
+    "variants-4": r"MachineTests\.[S-Z]",
 }
 # The gate's end-to-end tests, with the daemon's state on etcd.
 ON_ETCD_SHARDS = {

@@ -14,6 +14,15 @@ struct WebAPITests {
         try #require(outcome.code == 0, "\(outcome.error)")
     }
 
+    @Test("the manual's examples work on real VMs")
+    func examples() async throws {
+        try await TestNetwork.with { network in
+            try await TestHost.with(configuration: "http:\n  listen: 127.0.0.1:7480\n", in: network, kernel: true) {
+                try await Self.run("examples.py", on: $0)
+            }
+        }
+    }
+
     @Test("the manual's examples on loopback and its nginx block; pulls, terminals, files and imports over TLS")
     func realVMs() async throws {
         try await TestNetwork.with { network in

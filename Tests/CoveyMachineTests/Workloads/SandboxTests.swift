@@ -4,15 +4,19 @@ import Testing
 
 @Suite("Clients of sandboxes", .tags(.machine))
 struct SandboxTests {
-    @Test("the E2B SDK and an MCP client work, within their keys and limits")
-    func clients() async throws { try await SandboxClients.run(["sdk.Sync", "guards", "agent"], images: [.dev]) }
+    @Test("the E2B SDK and an MCP client work, within their keys")
+    func clients() async throws {
+        let guards = ["keys", "ports", "tokens"].map { "guards.Guards.test_\($0)" }
+        let agent = "agent.Agent.test_a_broken_fork_leaves_the_original_intact"
+        try await SandboxClients.run(["sdk.Sync", agent] + guards, images: [.dev])
+    }
+
+    @Test("the SDK's asynchronous classes work, and sandboxes keep their limits through failures and a daemon restart")
+    func variants() async throws { try await SandboxClients.run(["sdk.Async", "guards", "agent"], images: [.dev]) }
 }
 
 @Suite("Clients of sandboxes, at length", .tags(.machine), .serialized)
 struct LongSandboxTests {
-    @Test("the E2B SDK's asynchronous classes work like the synchronous ones")
-    func asynchronous() async throws { try await SandboxClients.run(["sdk.Async"], images: [.dev]) }
-
     @Test("the code interpreter has state and charts")
     func interpreter() async throws { try await SandboxClients.run(["interpreter"], images: [.dev, .jupyter]) }
 
