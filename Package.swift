@@ -392,7 +392,9 @@ let suites: [Target] = [
     // Real machines, root and the three programs: what a user does, end to end.
     tests(
         "CoveyMachineTests",
-        ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", subprocess, "covey"],
+        ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", "CoveyGuardProtocol", subprocess]
+            // The report reads the test bundle. Otherwise this would compile the tests again after every change.
+            + (measuresCoverage ? ["covey"] : []),
         exclude: ["Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
 ]
 
@@ -412,7 +414,7 @@ let benchmarks: [Target] = [
 let programsOfTests = [
     "CoveyArtifactsTests": ["covey-disk-check"],
     "CoveyGuardTests": ["covey-guard"],
-    "CoveyMachineTests": ["covey-guard", "covey-guest", "covey-disk-check", "covey-driver-check"],
+    "CoveyMachineTests": ["covey", "covey-guard", "covey-guest", "covey-disk-check", "covey-driver-check"],
 ]
 
 let layers: KeyValuePairs = [
