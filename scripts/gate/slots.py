@@ -54,7 +54,7 @@ def run_job(job: Job) -> Result:
     pattern = f"^{re.escape(prefix)}({'|'.join(re.escape(test[len(prefix) :]) for test in job.tests)})"
     width = "1" if job.matches("^Covey(Machine|EtcdStore|Artifacts|QEMU)Tests") else "2"
     arguments = ["--filter", pattern, "--xunit-output", str(report), "--experimental-maximum-parallelization-width"]
-    minutes = 60 if "COVEY_SOAK" in job.environment else 20
+    minutes = 60 if "COVEY_SOAK" in job.environment or "COVEY_COVERAGE" in os.environ else 20
     if job.name == "CoveyHistoryTests":
         minutes += int(os.environ.get("COVEY_HISTORIES", "0")) // 2
     deadline = ["timeout", "--foreground", "--kill-after=30", f"{minutes}m"]
