@@ -90,16 +90,16 @@ struct ReleasedDataTests {
 
     /// A daemon whose store is lost can name its data only from the inventory's notes. The root is put back afterwards.
     private func expectInventory(_ host: TestHost) async throws {
-        try await runScript(#"cp -a "$1" "$1.intact"; rm "$1"/state/store.sqlite*"#, host.root)
+        try await runScript(#"cp -a "$1" "$1.intact"; rm "$1"/state/store.*"#, host.root)
         try await host.start()
         var leaks: [String] = []
         try await eventually("the data is quarantined under its names") {
             leaks = try await host.run("doctor", "--leaks").lines
-            return ["volume data", "vm live", "snapshot saved", "image tiny"].allSatisfy { name in
+            return ["volume uploads", "vm live", "snapshot saved", "image tiny"].allSatisfy { name in
                 leaks.contains { $0.contains(name) }
             }
         }
-        let volume = try #require(leaks.first { $0.contains("volume data") }).prefix { $0 != " " }
+        let volume = try #require(leaks.first { $0.contains(#/ volume +volume data /#) }).prefix { $0 != " " }
         try await host.succeed("doctor", "--leaks", "--recover", String(volume), "--as", "recovered")
         #expect(try await host.succeed("volume", "ls").text.contains(#/recovered +ready +16 MiB +ext4/#))
         try await host.stopDaemon()
