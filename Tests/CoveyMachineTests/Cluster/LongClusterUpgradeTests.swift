@@ -31,8 +31,8 @@ struct LongClusterUpgradeTests {
                     for old in before { try await expectUndisturbed(old, through: host) }
                     guard host.name == "a" else { continue }
                     #expect(try await a.run("task", "logs", "batch.11").text.isEmpty, "tasks must still be queued")
-                    let refused = try await a.run("vm", "set", "on-b", "--cluster-port", "8080:80")
-                    #expect(refused.isClearError && refused.error.contains("upgrade"), "\(refused)")
+                    // The latest release has this feature, so it works while the versions are mixed.
+                    try await a.succeed("vm", "set", "on-b", "--cluster-port", "8080:80")
                 }
                 try await a.succeed("task", "wait", "batch")
                 for index in 0..<12 {
