@@ -15,7 +15,7 @@ COSTS = Path("Tests/costs.txt")
 BUDGET = 2486
 MOST_BOOTS = 170
 # What `calibrate` takes on the reference host. Changing either changes the unit of every recorded cost.
-REFERENCE_SECONDS = 0.25
+REFERENCE_SECONDS = 0.22
 # A suite may have this many times the tests that it had when its cost was recorded.
 GROWTH = 1.1
 
