@@ -38,7 +38,10 @@ internal import Glibc
     private func run(guardProgram: String) async throws -> Bool {
         try makeFolder(directory, mode: 0o755)
         let reactor = try Reactor()
-        let launcher = GuardLauncher(program: guardProgram, runFolder: directory, instance: instance, reactor: reactor)
+        let guardDirectory = "\(directory)/guard"
+        try makeFolder(guardDirectory, mode: 0o700)
+        let launcher = GuardLauncher(
+            program: guardProgram, runFolder: guardDirectory, instance: instance, reactor: reactor)
         let supervisor = try await launcher.connect()
         let guardProcess = try await supervisor.facts().processID
         defer { kill(guardProcess, SIGTERM) }

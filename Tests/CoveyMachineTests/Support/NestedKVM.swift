@@ -17,7 +17,7 @@ enum NestedKVM {
             let payload = try await payload(script, from: host)
             let outcome = try await runProgram(
                 launcher, ["run", try await image(host.programs), payload], limit: .seconds(1900))
-            print(outcome.text)
+            print(outcome.text + outcome.error)
             for line in outcome.lines where line.hasPrefix("not ok ") { Issue.record("\(line)") }
             let passed = outcome.lines.count { $0.hasPrefix("ok ") }
             #expect(outcome.code == 0 && passed > 0 && outcome.lines.contains("1..\(passed)"), "\(outcome)")
