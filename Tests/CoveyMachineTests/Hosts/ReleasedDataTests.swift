@@ -18,7 +18,8 @@ struct ReleasedDataTests {
                 try await runScript(unpack, host.folder, "\(Released.directory)/\(release)/data.tar.xz", host.root)
                 try await check(host, hasClients: !["ac8fb76", "e13992a"].contains(release))
             } catch { Issue.record(error) }
-            #expect(await host.end() == [])
+            let problems = await host.end()
+            #expect(problems == [])
         }
     }
 
@@ -51,6 +52,17 @@ struct ReleasedDataTests {
             let read = #"mkdir "$1.d"; tar -C "$1.d" -xf "$1"; debugfs -R 'cat /etc/mark' "$1.d"/disk*"#
             #expect(try await runScript(read, file).text == "sample\n", "\(name)")
             try await host.succeed("snapshot", "rm", name)
+        }
+        if hasClients { try await deleteSandbox(host) }
+    }
+
+    /// The host's own cleanup covers only the default tenant.
+    private func deleteSandbox(_ host: TestHost) async throws {
+        for (noun, removal) in [("vm", ["rm", "-f"]), ("snapshot", ["rm"])] {
+            let names = try await host.succeed(noun, "ls", "--tenant", "agents", "-q").lines
+            try #require(names.count == 1, "\(noun)")
+            let outcome = try await host.run([noun] + removal + ["--tenant", "agents"] + names)
+            #expect(outcome.code == 0, "\(outcome)")
         }
     }
 
