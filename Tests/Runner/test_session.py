@@ -71,6 +71,17 @@ class SessionTests(Checkout):
         self.session().run_jobs("again", failures.jobs(failures.read()))
         self.assertEqual(failures.read(), [])
 
+    def test_an_end_to_end_failure_is_repeated_with_the_tests_that_share_its_host(self):
+        jobs = [
+            catalog.Job(suite, {}, [f"{suite}/first()", f"{suite}/second()"])
+            for suite in ("CoveyMachineTests.RunTests", "CoveyNodeTests.AgentTests")
+        ]
+        self.failing = {job.tests[1] for job in jobs}
+        with mock.patch.object(catalog, "all_tests", lambda: soak.tests_of(jobs)):
+            self.session().run_jobs("all", jobs)
+            repeated = soak.tests_of(failures.jobs(failures.read()))
+        self.assertEqual(repeated, [*jobs[0].tests, jobs[1].tests[1]])
+
     def test_repeat_runs_each_round(self):
         self.session(repeat=3).run_stage("components", self.gate[-1:])
         self.assertEqual(self.events, ["AgentTests"] * 3)

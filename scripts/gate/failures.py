@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from gate import catalog
-from gate.catalog import END_SHARED_HOST, Job
+from gate.catalog import END_SHARED_HOST, END_TO_END, Job
 from gate.slots import Result
 
 FAILURES = Path(".build-test/failed.json")
@@ -32,7 +32,9 @@ def update(results: list[Result], build: str, seed: str) -> None:
     for result in results:
         job = result.job
         failures = [old for old in failures if old.test not in job.tests or old.environment != job.environment]
-        failures += [Failure(test, job.environment, build, seed) for test in result.failed if test != END_SHARED_HOST]
+        # The tests of an end-to-end suite share a host, and may need what an earlier one left there.
+        repeated = job.tests if result.failed and job.name.startswith(END_TO_END) else result.failed
+        failures += [Failure(test, job.environment, build, seed) for test in repeated if test != END_SHARED_HOST]
     FAILURES.write_text(json.dumps(failures))
 
 
