@@ -27,11 +27,11 @@ enum MethodCoverage {
         ),
         (
             "they name or delete data by rules that the ledger of unique names cannot follow",
-            "VirtualMachines/Rename Images/Tag Images/Rename Images/Prune Snapshots/Schedule Operations/Cancel"
+            "VirtualMachines/Rename Images/Tag Images/Rename Images/Prune Operations/Cancel"
         ),
         (
-            "the disks of tasks and pools are disposable; ClusterSimulationTests runs tasks under faults",
-            "Tasks/Submit Tasks/Cancel Tasks/Retry Tasks/Delete Pools/Create Pools/Resize Pools/Delete Pools/Take"
+            "the disks of tasks and of idle VMs are disposable; ClusterSimulationTests runs tasks under faults",
+            "Tasks/Submit Tasks/Cancel Tasks/Retry Tasks/Delete Pools/Resize"
         ),
         (
             "they change only records that hold and place no data",

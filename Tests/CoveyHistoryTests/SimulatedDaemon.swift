@@ -13,11 +13,13 @@ import CoveyStorage
 import CoveySystem
 import CoveyTesting
 import Logging
+import Synchronization
 
 /// The daemon's real services, controllers, node agent and file stores, on a simulated VMM, network and clock.
 struct SimulatedDaemon: Sendable {
     private struct Membership: ClusterHost {
         let identity: NodeIdentity?
+        let etcd: SimulatedEtcd
         let status = ClusterStatus(state: .member)
         private let unsupported = CoveyError(.unsupported, "a simulated host has no etcd member and no CA")
 
@@ -26,7 +28,7 @@ struct SimulatedDaemon: Sendable {
             throw unsupported
         }
         func reset() throws { throw unsupported }
-        func removeMember(of node: Node) {}
+        func removeMember(of node: Node) { etcd.votes.withLock { $0[node.metadata.name] = nil } }
         func probe(_ node: Node, mtu: Int) -> [Finding] { [] }
         func signer() throws -> any ClusterSigner { throw unsupported }
     }
@@ -57,7 +59,7 @@ struct SimulatedDaemon: Sendable {
         if let peers {
             host.settings.address = node.identity.address
             host.fetcher = ArtifactDownloads(into: shelf, from: peers)
-            host.peers = PeerMachines(peers, repositories: repositories)
+            host.peers = SlowPeers(peers: PeerMachines(peers, repositories: repositories), node: node)
             host.heartbeat = Heartbeat(
                 id, fencing: repositories.fencing, timeout: .seconds(Self.timeout), clock: clock, logger: logger,
                 fence: node.fence)
@@ -119,6 +121,7 @@ struct SimulatedDaemon: Sendable {
             limits: MachineLimits(cpus: 8, memory: .gibibytes(8)))
         return try APIServer(
             settings: settings, repositories: repositories, gateway: gateway, ids: IdentifierSource(time: clock.now),
-            cluster: isMember ? Membership(identity: node.identity) : nil, peers: peers, logger: logger)
+            cluster: isMember ? Membership(identity: node.identity, etcd: node.etcd) : nil, peers: peers, logger: logger
+        )
     }
 }

@@ -24,9 +24,10 @@ final class SimulatedFleet: Fleet {
     private let etcd = SimulatedEtcd()
     private let nodes: [SimulatedNode]
     private let found = Mutex<Violation?>(nil)
+    private let launched = Mutex<[Task<Void, Never>]>([])
 
     var materials: Materials {
-        Materials(image: "\(directory)/image", kernel: "\(directory)/kernel", diskMebibytes: 16, canFillDisks: true)
+        Materials(image: "\(directory)/image", kernel: "\(directory)/kernel", diskMebibytes: 16, isSimulated: true)
     }
 
     var now: Timestamp { etcd.now }
@@ -48,6 +49,7 @@ final class SimulatedFleet: Fleet {
             try await fleet.form()
             result = .success(try await body(fleet))
         } catch { result = .failure(error) }
+        for command in fleet.launched.withLock(\.self) { command.cancel() }
         for node in fleet.nodes {
             try await node.powerOff()
             covey_unmount(node.root, COVEY_UNMOUNT_DETACH)
@@ -78,6 +80,7 @@ final class SimulatedFleet: Fleet {
         let records = try await etcd.open(etcd.store).nodes
         try await records.claim(node.name, for: node.id)
         try await records.register(node.record)
+        etcd.votes.withLock { $0[node.name] = true }
         node.change(isMember: true)
     }
 
@@ -151,6 +154,19 @@ final class SimulatedFleet: Fleet {
         return reply
     }
 
+    func launch(_ words: [String], on host: String) async throws {
+        let arguments = ["--host", "unix:\(try node(host).paths.socket)"] + words
+        launched.withLock { $0.append(Task { _ = await CommandLineProgram.run(arguments: arguments) { _, _ in } }) }
+        try await rest()
+    }
+
+    func awaitLaunched() async throws {
+        while let command = launched.withLock({ $0.popLast() }) {
+            _ = try await drive(for: .seconds(120)) { await command.value }
+            command.cancel()
+        }
+    }
+
     func records(from host: String, withOperations: Bool) async throws -> Records? {
         let repositories = try await etcd.open(etcd.store)
         var records = Records()
@@ -166,11 +182,8 @@ final class SimulatedFleet: Fleet {
         records.images = try await repositories.images.list().items
         records.kernels = try await repositories.kernels.list().items
         records.snapshots = try await repositories.snapshots.list().items
+        records.pools = try await repositories.pools.list().items
         if withOperations { records.operations = try await repositories.operations.list().items }
-        // etcd loses a member with its node.
-        for node in nodes where !records.nodes.contains(where: { $0.metadata.id == node.id }) {
-            etcd.votes.withLock { $0[node.name] = nil }
-        }
         return records
     }
 
@@ -186,6 +199,7 @@ final class SimulatedFleet: Fleet {
         case .powerOff: try await node.powerOff()
         case .start: node.start()
         case .cut, .reconnect: node.change(isCut: event == .cut)
+        case .slowDown, .speedUp: node.isSlow.store(event == .slowDown, ordering: .sequentiallyConsistent)
         case .fillDisk:
             var facts = statvfs()
             try check("statvfs", node.root) { statvfs(node.root, &facts) }
@@ -249,7 +263,10 @@ final class SimulatedFleet: Fleet {
     func vmms(on host: String) throws -> Set<MachineID> { Set(try node(host).vmms.map(\.plan.machine)) }
 
     func violation() -> Violation? {
-        found.withLock { $0 }
+        if let node = nodes.first(where: { node in !node.isMember && etcd.votes.withLock { $0[node.name] != nil } }) {
+            return Violation(.recovers, "\(node.name) has left the cluster, but etcd still counts on its member")
+        }
+        return found.withLock { $0 }
             ?? nodes.lazy.compactMap { node in
                 node.failure.map { Violation(.recovers, "the daemon of \(node.name) has exited: \($0)") }
             }.first

@@ -33,6 +33,7 @@ final class SimulatedNode: Sendable {
     let etcd: SimulatedEtcd
     let machine = SimulatedHost()
     let instance = InstanceID(random: 1)
+    let isSlow = Atomic(false)
     private let state = Mutex(State())
 
     init(_ name: String, address: IPAddress, ca: CertificateAuthority, in directory: String, etcd: SimulatedEtcd) throws
@@ -70,6 +71,8 @@ final class SimulatedNode: Sendable {
     /// Why the daemon has exited by itself.
     var failure: String? { state.withLock { $0.failure } }
 
+    var isMember: Bool { state.withLock { $0.isMember } }
+
     /// The VMMs that have not ended.
     var vmms: [SimulatedHost.Process] { machine.processes.values.filter { $0.exit == nil && $0.share == nil } }
 
@@ -77,7 +80,8 @@ final class SimulatedNode: Sendable {
         state.withLock { state in
             (state.isOn, state.isCut) = (isOn ?? state.isOn, isCut ?? state.isCut)
             state.isMember = isMember ?? state.isMember
-            etcd.votes.withLock { [state] in $0[name] = state.isMember ? state.isOn && !state.isCut : nil }
+            // A host that becomes standalone ends its etcd member, but only the cluster can remove that.
+            etcd.votes.withLock { [state] in $0[name]? = state.isMember && state.isOn && !state.isCut }
         }
     }
 

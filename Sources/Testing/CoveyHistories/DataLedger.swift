@@ -10,6 +10,8 @@ struct DataLedger {
         var isDisk = false
         /// A command has named or listed it for deletion.
         var isReleased = false
+        /// The newest records that were written by commands let the cluster delete it. Restored ones do not count.
+        var isExpendable = false
         /// A restore may have removed its record. Its data must stay.
         var mayLackRecord = false
         /// When the last replica that was reported for a VM was taken.
@@ -22,7 +24,9 @@ struct DataLedger {
     /// The hosts that may have been fenced since they were last seen healthy.
     var crashed: Set<String> = []
 
-    func isOwed(_ name: String) -> Bool { resources[name].map { $0.id != nil && !$0.isReleased } ?? false }
+    func isOwed(_ name: String) -> Bool {
+        resources[name].map { $0.id != nil && !$0.isReleased && !$0.isExpendable } ?? false
+    }
 
     /// Notes what a command is about to do.
     mutating func expect(_ effect: Step.Effect, in records: Records) {
@@ -30,6 +34,11 @@ struct DataLedger {
         case .nothing: break
         case .creates(let name, let source):
             resources[name] = Resource(contents: DiskContents(source.map(allowed) ?? [""]))
+        case .createsExpendable(let name, let source):
+            expect(.creates(name, copying: source), in: records)
+            resources[name]?.isExpendable = true
+        case .exposes(let name):
+            for name in records.byproducts + [name] { resources[name]?.isExpendable = true }
         case .deletes(let name): resources[name]?.isReleased = true
         case .reverts(let name, let snapshot):
             let markers = allowed(snapshot)
@@ -62,7 +71,7 @@ struct DataLedger {
             resources[name]?.contents.admitReplica(takenAt: backupTime)
         }
         for (name, resource) in resources where !backedUp.contains(name) {
-            if resource.isReleased { abandon(name) }
+            if resource.isReleased || resource.isExpendable { abandon(name) }
             resources[name]?.mayLackRecord = true
         }
     }
@@ -96,9 +105,24 @@ struct DataLedger {
             }
             if let replica = machine.status.replica { resources[name]?.replicaTime = replica.takenAt }
         }
+        observeExpendable(in: records)
         for item in Self.items(in: records) where item.isReady {
             resources[item.name]?.id = item.id
             resources[item.name]?.isDisk = item.isDisk
+        }
+    }
+
+    private mutating func observeExpendable(in records: Records) {
+        for name in records.byproducts where resources[name] == nil {
+            resources[name] = Resource(contents: DiskContents(nil), isExpendable: true)
+        }
+        let listed = Set(Self.items(in: records).map(\.name))
+        let expendable = records.expendable
+        for (name, resource) in resources where resource.isExpendable && !expendable.contains(name) {
+            // An anonymous volume is deleted a moment after its VM.
+            let isOrphan = records.volumes.contains { $0.metadata.name == name && $0.spec.attachments.isEmpty }
+            if !listed.contains(name) || isOrphan { resources[name]?.isReleased = true }
+            resources[name]?.isExpendable = false
         }
     }
 
@@ -114,7 +138,7 @@ struct DataLedger {
     /// Checks that everything still has its record and a copy.
     func checkCopies(_ records: Records, _ files: HostFiles) throws(Violation) {
         let (listed, markers) = (Set(Self.items(in: records).map(\.name)), files.markers())
-        for (name, resource) in resources where !resource.isReleased {
+        for (name, resource) in resources where !resource.isReleased && !resource.isExpendable {
             guard let id = resource.id else { continue }
             guard listed.contains(name) || resource.mayLackRecord else {
                 throw Violation(.keepsLastCopy, "the record of \(name) is gone")

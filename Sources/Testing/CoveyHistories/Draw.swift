@@ -10,7 +10,8 @@ struct Draw {
     let materials: Materials
     var records = Records()
     var hosts: [String: HostState] = [:]
-    var hasBackup = false
+    /// The records at the time of the backup.
+    var backup: Records?
     var mayHaveLeaks = false
     private var count = 0
 
@@ -64,7 +65,7 @@ struct Draw {
 
     /// The name of a new VM.
     mutating func newMachine() throws -> String {
-        try require(records.machines.count < 5)
+        try require(records.machines.count(where: { $0.spec.pool == nil }) < 5)
         return name("vm")
     }
 
@@ -87,6 +88,10 @@ struct Draw {
 
     /// A step on any member that serves.
     mutating func step(_ action: Step.Action) throws -> Step { Step(host: try member(), action: action) }
+
+    mutating func launch(_ line: String) throws -> Step {
+        try step(.launch(line.split(separator: " ").map(String.init)))
+    }
 
     mutating func covey(_ line: String, _ effect: Step.Effect = .nothing) throws -> Step {
         try step(.covey(line.split(separator: " ").map(String.init), effect))

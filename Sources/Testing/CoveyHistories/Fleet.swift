@@ -13,6 +13,10 @@ package protocol Fleet: Sendable {
 
     /// Runs a command against a host's daemon, and gives up if it waits for long.
     func covey(_ words: [String], on host: String) async throws -> Reply
+    /// Starts a command, which then runs beside the next steps.
+    func launch(_ words: [String], on host: String) async throws
+    /// Waits for the launched commands, and gives up those that take long.
+    func awaitLaunched() async throws
     /// Nil if the host cannot read them.
     func records(from host: String, withOperations: Bool) async throws -> Records?
     /// Lets time pass.
@@ -44,11 +48,16 @@ package struct Materials: Sendable {
     package let image: String
     let kernel: String
     let diskMebibytes: Int
-    let canFillDisks: Bool
+    let isSimulated: Bool
 
-    /// - Parameter diskMebibytes: The size of new root disks and volumes.
-    package init(image: String, kernel: String, diskMebibytes: Int, canFillDisks: Bool) {
-        (self.image, self.kernel, self.diskMebibytes, self.canFillDisks) = (image, kernel, diskMebibytes, canFillDisks)
+    /// - Parameters:
+    ///   - diskMebibytes: The size of new root disks and volumes.
+    ///   - isSimulated: Whether the hosts' disks can be filled, and their links slowed.
+    package init(image: String, kernel: String, diskMebibytes: Int, isSimulated: Bool) {
+        self.image = image
+        self.kernel = kernel
+        self.diskMebibytes = diskMebibytes
+        self.isSimulated = isSimulated
     }
 }
 
@@ -62,6 +71,8 @@ package enum HostEvent: String, Sendable {
     case reconnect = "reconnect to etcd"
     case fillDisk = "fill the disk"
     case freeDisk = "free the disk"
+    case slowDown = "slow down the copies that it sends"
+    case speedUp = "send copies at full speed"
 }
 
 /// How a command ended.
@@ -77,7 +88,7 @@ package struct Reply: Sendable {
     }
 
     func mentions(_ name: String) -> Bool {
-        (output + " " + error).split { !$0.isLetter && !$0.isNumber }.contains(name[...])
+        (output + " " + error).split { !$0.isLetter && !$0.isNumber && $0 != "-" }.contains(name[...])
     }
 }
 
@@ -95,6 +106,8 @@ package struct Records: Sendable {
     package var kernels: [Kernel] = []
     /// The snapshots.
     package var snapshots: [Snapshot] = []
+    /// The pools.
+    package var pools: [Pool] = []
 
     /// The operations. Only the end of a history looks at them.
     package var operations: [Operation] = []
@@ -127,10 +140,12 @@ package struct Violation: Error, Sendable {
         case runsOnce = "a VM runs at most once"
         case keepsWrites = "only a crash loses writes, and only those after the reported replica"
         case keepsLastCopy = "a last copy is deleted only by a command that names or lists it"
+        case keepsReplica = "planned work leaves a replicated VM its replica"
         case replicatedIsTrue = "Replicated means that a failover would work"
         case readyIsTrue = "ready means that the bytes exist"
         case runningIsTrue = "running means that a VMM exists"
-        case drainIsComplete = "a drain that succeeds leaves nothing"
+        case drainIsComplete = "a drain that succeeds leaves nothing, and nothing arrives after it"
+        case removesLostNode = "a lost node can be removed, and its replicated VMs survive that"
         case recovers = "after the faults every daemon is up, every operation ends and every VM starts"
         case leaksNothing = "nothing leaks"
     }

@@ -36,7 +36,9 @@ package struct History: Sendable, CustomStringConvertible {
         let weighted = verbs.flatMap { repeatElement($0, count: $0.weight) }
         return try await run(on: fleet) { history, state in
             guard history.count < steps, end.map({ .now < $0 }) != false else { return nil }
-            (draw.records, draw.hosts, draw.hasBackup) = (state.records, state.hosts, state.canRestore)
+            draw.records = state.records
+            draw.hosts = state.hosts
+            draw.backup = state.backedUp
             draw.mayHaveLeaks = state.mayHaveLeaks
             while true {
                 guard let verb = try? draw.pick(weighted), let step = try? verb.make(&draw) else { continue }

@@ -4,10 +4,19 @@ extension Operator {
     /// Ends all faults, reads every VM's data, deletes everything, and checks that nothing is left.
     mutating func finish() async throws {
         for host in fleet.hosts {
-            for event in [HostEvent.freeDisk, .reconnect, .start] { try await apply(event, to: host) }
+            for event in [HostEvent.freeDisk, .reconnect, .speedUp, .start] { try await apply(event, to: host) }
         }
+        try await fleet.awaitLaunched()
+        try await removeLostHost()
         try await awaitRecovery()
         try await check()
+        for pool in records.pools {
+            _ = try await fleet.covey(["pool", "rm", pool.metadata.name], on: records.members[0])
+        }
+        for machine in records.machines where machine.spec.snapshots != nil {
+            _ = try await fleet.covey(["snapshot", "schedule", machine.metadata.name, "--off"], on: records.members[0])
+        }
+        for node in records.members { try await succeed("node", "set", node, "--overcommit", "memory=1") }
         for node in records.nodes where node.spec.cordoned { try await succeed("node", "uncordon", node.metadata.name) }
         try await awaitOperations()
         for machine in records.machines where machine.status.phase != .running && mustStart(machine) {
@@ -15,6 +24,7 @@ extension Operator {
         }
         try await check()
         let doomed = [
+            (["vm", "protect", "--off"], records.machines.filter(\.spec.protected).map(\.metadata.name)),
             (["vm", "rm", "-f"], records.machines.map(\.metadata.name)),
             (["snapshot", "rm"], records.snapshots.map(\.metadata.name)),
             (["volume", "rm"], records.volumes.map(\.metadata.name)),
@@ -24,6 +34,15 @@ extension Operator {
             _ = try await perform(Step(host: records.members[0], action: .covey(words + names, .nothing)))
         }
         try await eventually { try await $0.checkEmpty() }
+    }
+
+    private mutating func removeLostHost() async throws {
+        guard let lost = hosts.first(where: \.value.isLost)?.key,
+            let member = records.members.first(where: { $0 != lost })
+        else { return }
+        try await fleet.pass(.seconds(15))
+        try await check()
+        _ = try await perform(Step(host: member, action: .remove(lost, force: true)))
     }
 
     private mutating func awaitRecovery() async throws {

@@ -4,11 +4,13 @@ internal import CoveySystem
 /// Carries out steps on a fleet, and checks the invariants after each.
 struct Operator {
     let fleet: any Fleet
-    private(set) var hosts: [String: HostState]
+    /// A host that was lost and removed is no longer among them.
+    var hosts: [String: HostState]
     private(set) var records = Records()
-    private(set) var ledger = DataLedger()
-    /// The members at the time of the backup; nil without one.
-    private var backupMembers: [String]?
+    var ledger = DataLedger()
+    var moves = MoveCheck()
+    /// The records at the time of the backup; nil without one.
+    private(set) var backedUp: Records?
     /// Whether something has happened that quarantines data.
     private(set) var mayHaveLeaks = false
 
@@ -17,13 +19,18 @@ struct Operator {
         hosts = Dictionary(uniqueKeysWithValues: fleet.hosts.map { ($0, HostState()) })
     }
 
-    /// A backup is restored only to the nodes that it has, and with all of them up.
-    var canRestore: Bool { backupMembers == records.members && hosts.values.allSatisfy(\.isHealthy) }
+    /// A backup is restored only while all hosts are up.
+    private var canRestore: Bool { backedUp != nil && hosts.values.allSatisfy(\.isHealthy) }
 
     private var backup: String { "\(fleet.directory)/backup" }
 
-    private var hasQuorum: Bool {
+    var hasQuorum: Bool {
         records.nodes.isEmpty || records.members.count { hosts[$0]?.reachesStore == true } * 2 > records.nodes.count
+    }
+
+    /// The hosts from which a VM may have failed over.
+    private var faulty: Set<String> {
+        ledger.crashed.union(hosts.filter { !$0.value.isServing }.keys).intersection(records.members)
     }
 
     /// Carries out a step, unless it makes no sense in this state. Returns nil if it did not run a command.
@@ -33,11 +40,14 @@ struct Operator {
         case .covey(_, let effect):
             ledger.expect(effect, in: records)
             return try await run(step)
+        case .launch(let words):
+            if hosts[host]?.isServing == true, hasQuorum { try await fleet.launch(words, on: host) }
+        case .lose: try await lose(host)
         case .write(let marker, let disk, let vm): try await write(marker, to: disk, of: vm)
         case .wait(let seconds): try await fleet.pass(.seconds(seconds))
         case .event(let event): try await apply(event, to: host)
         case .drain(let node): return try await drain(node, step)
-        case .remove(let node, let force): return force ? try await removeLost(node, step) : try await run(step)
+        case .remove(let node, let force): return try await remove(node, force: force, step)
         case .interrupt(let vm, _, _, let victim, let delay):
             guard hosts[victim]?.isServing == true, let machine = records.machine(vm) else { return nil }
             // It may move and fail over within this one step.
@@ -58,23 +68,26 @@ struct Operator {
                 hosts.values.allSatisfy(\.isHealthy)
             else { return nil }
             try await fleet.join(host, through: member)
-            backupMembers = nil
         case .backUp:
             guard hosts[host]?.isServing == true, hasQuorum else { return nil }
             try removeFile(backup)
             let start = fleet.now
             let reply = try await fleet.covey(["cluster", "backup", backup], on: host)
-            backupMembers = reply.code == 0 ? records.members : nil
+            backedUp = reply.code == 0 ? records : nil
             ledger.noteBackup(of: records, at: start)
             return reply
         case .restore:
             guard canRestore, records.members.contains(host) else { return nil }
+            try await fleet.awaitLaunched()
+            try await check()
             for member in records.members { try await apply(.stopDaemon, to: member) }
             try await fleet.restore(backup, on: host)
             ledger.noteRestore()
             mayHaveLeaks = true
             for member in records.members { try await apply(.start, to: member) }
             try await fleet.pass(.seconds(10))
+            moves = MoveCheck()
+            _ = try await observe(checksMoves: false)
         }
         return nil
     }
@@ -115,9 +128,10 @@ struct Operator {
         if !hasQuorum { ledger.crashed.formUnion(hosts.filter(\.value.isOn).keys) }
     }
 
-    private mutating func observe() async throws -> Bool {
+    private mutating func observe(checksMoves: Bool = true) async throws -> Bool {
         if let violation = try fleet.violation() { throw violation }
         guard hasQuorum, let new = try await read() else { return false }
+        if checksMoves { try moves.run(new, after: records, crashed: faulty) }
         ledger.observe(new, after: records)
         records = new
         for machine in records.machines where machine.status.phase == .running {
@@ -140,7 +154,7 @@ struct Operator {
         return nil
     }
 
-    private func run(_ step: Step) async throws -> Reply? {
+    func run(_ step: Step) async throws -> Reply? {
         hosts[step.host]?.isServing == true && hasQuorum || step.words.first == "system"
             ? try await fleet.covey(step.words, on: step.host) : nil
     }
@@ -153,16 +167,6 @@ struct Operator {
         ledger.note(write: marker, to: disk, isAcknowledged: isAcknowledged, at: fleet.now)
     }
 
-    private mutating func drain(_ node: String, _ step: Step) async throws -> Reply? {
-        let reply = try await run(step)
-        guard reply?.code == 0 else { return reply }
-        try await eventually { me in
-            let left = me.records.held(by: node)
-            if !left.isEmpty { throw Violation(.drainIsComplete, "node \(node) still has \(left)") }
-        }
-        return reply
-    }
-
     private mutating func recover(_ choice: Int, as name: String, on host: String) async throws -> Reply? {
         guard hosts[host]?.isServing == true, hasQuorum else { return nil }
         let leaks = try await fleet.covey(["doctor", "--leaks", "-q"], on: host).output.split(separator: "\n")
@@ -170,25 +174,5 @@ struct Operator {
         let leak = String(leaks[choice % leaks.count])
         ledger.noteRecovery(of: leak, as: name)
         return try await fleet.covey(["doctor", "--leaks", "--recover", leak, "--as", name], on: host)
-    }
-
-    private mutating func removeLost(_ node: String, _ step: Step) async throws -> Reply? {
-        guard hosts[node]?.isOn == false else { return nil }
-        let names = records.held(by: node) + records.images.map(\.metadata.name) + records.kernels.map(\.metadata.name)
-        guard let reply = try await run(step) else { return nil }
-        for name in names where reply.code == nil || reply.mentions(name) {
-            for disk in records.machine(name).map(records.disks)?.values ?? [:].values { ledger.abandon(disk) }
-            ledger.abandon(name)
-        }
-        return reply
-    }
-}
-
-extension Records {
-    /// The VMs, volumes and snapshots of a node.
-    fileprivate func held(by node: String) -> [String] {
-        machines.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
-            + volumes.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
-            + snapshots.filter { host($0.status.node) == node && !$0.spec.deleting }.map(\.metadata.name)
     }
 }

@@ -15,9 +15,7 @@ struct StatusCheck {
             if machine.status.phase == .running, try !fleet.vmms(on: host).contains(machine.metadata.id) {
                 throw Violation(.runningIsTrue, "vm \(name) is running on \(host), which has no VMM for it")
             }
-            guard machine.status.conditions.contains(where: { $0.type == Condition.replicated && $0.state == .yes }),
-                let obstacle = obstacleToFailover(of: machine)
-            else { continue }
+            guard machine.isReplicated, let obstacle = obstacleToFailover(of: machine) else { continue }
             throw Violation(.replicatedIsTrue, "vm \(name) is Replicated, but \(obstacle)")
         }
         for volume in records.volumes where volume.status.state == .ready {
@@ -61,6 +59,20 @@ struct StatusCheck {
         if node.spec.cordoned { return "its replica's node \(host) is cordoned" }
         if hosts[host]?.isServing != true { return "its replica's node \(host) is down" }
         if !Set(machine.spec.volumeIDs).isSubset(of: replica.volumes) { return "its replica lacks a volume" }
+        let running = records.machines.filter { [.running, .paused].contains($0.status.phase) }
+        let arriving = running.filter {
+            $0.status.node == machine.status.node && $0.isReplicated && $0.replica?.node == replica.node
+        }
+        let needed = (arriving + running.filter { $0.status.node == replica.node }).map(\.spec.memory.bytes)
+        if arriving.contains(machine), needed.reduce(0, +) > node.capacity.memory.bytes {
+            return "\(host) has no room for all of \(arriving.map(\.metadata.name))"
+        }
         return files.has("\(machine.metadata.id)", under: "\(host)/vms/.copies/") ? nil : "\(host) has no copy of it"
+    }
+}
+
+extension VirtualMachine {
+    fileprivate var isReplicated: Bool {
+        status.conditions.contains { $0.type == Condition.replicated && $0.state == .yes }
     }
 }

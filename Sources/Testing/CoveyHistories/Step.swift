@@ -4,15 +4,23 @@ struct Step: Sendable, CustomStringConvertible {
     enum Effect: Sendable {
         case nothing
         case creates(String, copying: String?)
+        /// Creates a VM that may delete itself.
+        case createsExpendable(String, copying: String?)
+        /// Lets a VM, its anonymous volumes or its scheduled snapshots delete themselves.
+        case exposes(String)
         case deletes(String)
         case reverts(String, to: String)
     }
 
     enum Action: Sendable {
         case covey([String], Effect)
+        /// A command that is left running.
+        case launch([String])
         case write(marker: String, disk: String, vm: String)
         case wait(seconds: Int)
         case event(HostEvent)
+        /// Powers the host off for good.
+        case lose
         case drain(String)
         case remove(String, force: Bool)
         /// A migration during which a host loses power.
@@ -31,7 +39,7 @@ struct Step: Sendable, CustomStringConvertible {
     /// The command that it runs, if it is one.
     var words: [String] {
         switch action {
-        case .covey(let words, _): words
+        case .covey(let words, _), .launch(let words): words
         case .drain(let node): ["node", "drain", node]
         case .remove(let node, let force): ["node", "rm"] + (force ? ["--force", node] : [node])
         case .interrupt(let vm, let target, let mode, _, _): ["vm", "migrate", vm, "--to", target, "--mode", mode]
@@ -40,7 +48,7 @@ struct Step: Sendable, CustomStringConvertible {
         case .backUp: ["cluster", "backup", "BACKUP"]
         case .restore: ["cluster", "restore", "BACKUP", "--replace"]
         case .join: ["cluster", "join"]
-        case .write, .wait, .event: []
+        case .write, .wait, .event, .lose: []
         }
     }
 
@@ -50,6 +58,8 @@ struct Step: Sendable, CustomStringConvertible {
         case .write(let marker, let disk, let vm): "\(host)$ covey exec \(vm) ...  # write \(marker) to \(disk), sync"
         case .wait(let seconds): "\(host)$ sleep \(seconds)"
         case .event(let event): "\(host): \(event.rawValue)"
+        case .lose: "\(host): power off, never to return"
+        case .launch: "\(command) &"
         case .interrupt(_, _, _, let victim, let delay): "\(command)  # \(victim) loses power at point \(delay)"
         case .shutDown: "\(command); poweroff"
         case .restore: "\(command)  # with all daemons stopped"
@@ -64,6 +74,8 @@ struct HostState: Hashable, Sendable {
     var hasDaemon = true
     var isCut = false
     var isFull = false
+    var isSlow = false
+    var isLost = false
 
     var reachesStore: Bool { isOn && !isCut }
     var isServing: Bool { reachesStore && hasDaemon }
@@ -73,7 +85,10 @@ struct HostState: Hashable, Sendable {
         switch event {
         case .killDaemon, .stopDaemon: hasDaemon = false
         case .powerOff: (isOn, hasDaemon) = (false, false)
-        case .start: (isOn, hasDaemon) = (true, true)
+        case .start:
+            isOn = !isLost
+            hasDaemon = !isLost
+        case .slowDown, .speedUp: isSlow = event == .slowDown
         case .cut, .reconnect: isCut = event == .cut
         case .fillDisk, .freeDisk: isFull = event == .fillDisk
         }

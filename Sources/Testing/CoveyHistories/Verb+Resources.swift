@@ -1,22 +1,27 @@
 internal import CoveyModel
 
 extension Verb {
+    /// The memory of every VM.
+    static let memory = ByteCount.mebibytes(128)
+
     static let machines: [Verb] = [
         Verb("vm create", 10, "VirtualMachines/Create", essential: true) { draw in
             let (name, image) = (try draw.newMachine(), try draw.image())
             var options = try draw.pick([
                 "", "--restart always", "--ha", "--ha --replicate 5s", "--ha --replicate 1h", "--ha --replicate 1h",
             ])
-            if draw.chance(60), let volume = (try? draw.volume { $0.spec.attachments.isEmpty })?.metadata.name {
-                options += " --volume \(volume):/\(volume)"
+            if draw.chance(60), let volume = try? draw.volume(where: { $0.spec.attachments.allSatisfy(\.readOnly) }) {
+                let mode = !volume.spec.attachments.isEmpty || draw.chance(25) ? ":ro" : ""
+                options += " --volume \(volume.metadata.name):/\(volume.metadata.name)\(mode)"
             }
             return try draw.covey(
-                "vm create --name \(name) -m 128M --disk \(draw.materials.diskMebibytes * 2)M \(options) \(image)",
+                "vm create --name \(name) -m \(memory) --disk \(draw.materials.diskMebibytes * 2)M \(options) \(image)",
                 .creates(name, copying: image))
         },
         Verb("write", 22, essential: true) { draw in
             let machine = try draw.machine(.running)
-            let disk = try draw.pick(draw.records.disks(of: machine).values.sorted())
+            let readOnly = machine.spec.volumes.filter(\.readOnly).map(\.volume)
+            let disk = try draw.pick(Set(draw.records.disks(of: machine).values).subtracting(readOnly).sorted())
             return try draw.step(
                 .write(marker: draw.name(HostFiles.markerPrefix), disk: disk, vm: machine.metadata.name))
         },

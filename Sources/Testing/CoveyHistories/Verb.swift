@@ -25,5 +25,5 @@ package struct Verb: Sendable {
     }
 
     /// Everything that a history is made of.
-    package static let all = machines + copies + volumes + artifacts + nodes + faults
+    package static let all = machines + copies + volumes + artifacts + lifetimes + nodes + overlaps + faults
 }

@@ -13,6 +13,7 @@ final class RealFleet: Fleet {
     private let cluster: LocalCluster
     private let cut = Mutex<Set<String>>([])
     private let doomed = Mutex<Task<Void, any Error>?>(nil)
+    private let launched = Mutex<[Task<Reply, any Error>]>([])
 
     var hosts: [String] { cluster.hosts.map(\.name) }
     var directory: String { cluster.directory }
@@ -21,7 +22,7 @@ final class RealFleet: Fleet {
     var materials: Materials {
         Materials(
             image: "\(directory)/image", kernel: cluster.programs.kernelPackage, diskMebibytes: 128,
-            canFillDisks: false)
+            isSimulated: false)
     }
 
     /// Forms the cluster.
@@ -51,6 +52,14 @@ final class RealFleet: Fleet {
         return Reply(code: outcome.code == 137 ? nil : outcome.code, output: outcome.text, error: outcome.error)
     }
 
+    func launch(_ words: [String], on host: String) {
+        launched.withLock { $0.append(Task { try await covey(words, on: host) }) }
+    }
+
+    func awaitLaunched() async throws {
+        while let command = launched.withLock({ $0.popLast() }) { _ = try await command.value }
+    }
+
     /// SIGKILL, because the CLI would cancel its operation on any other signal.
     private func run(_ words: [String], on name: String, seconds: Int) async throws -> Outcome {
         try await runProgram(
@@ -75,6 +84,7 @@ final class RealFleet: Fleet {
             records.images = (try await read("image", "ls") as List<Image>).items
             records.kernels = (try await read("kernel", "ls") as List<Kernel>).items
             records.snapshots = (try await read("snapshot", "ls") as List<Snapshot>).items
+            records.pools = (try await read("pool", "ls") as List<Pool>).items
             if withOperations {
                 records.operations = (try await read("operation", "ls") as List<CoveyModel.Operation>).items
             }
@@ -101,7 +111,7 @@ final class RealFleet: Fleet {
         case .cut, .reconnect:
             cut.withLock { _ = event == .cut ? $0.update(with: name) : $0.remove(name) }
             try await host.cutEtcd(event == .cut)
-        case .fillDisk, .freeDisk: throw CoveyError(.unsupported, "the hosts share one disk")
+        case .fillDisk, .freeDisk, .slowDown, .speedUp: throw CoveyError(.unsupported, "the hosts are not simulated")
         }
     }
 
