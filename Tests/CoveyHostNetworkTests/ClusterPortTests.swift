@@ -36,13 +36,15 @@ import Testing
         }
 
         /// Gives both VMs the ports; those in `selected` get new connections.
-        func carry(_ ports: [String], selected: [Int]) async throws {
+        func carry(_ ports: [String], selected: [Int], absent: [Int] = [], draining: [Int] = []) async throws {
             let backends = try ports.map { try #require(PublishedPort($0)) }.flatMap { port in
-                try interfaces.enumerated().map { index, interface in
-                    ClusterPorts.Backend(
+                try interfaces.enumerated().filter { !absent.contains($0.offset) }.map { index, interface in
+                    var backend = ClusterPorts.Backend(
                         port: port, network: network.id, mac: interface.mac,
                         address: port.place.isVersion6 ? .v6(try #require(interface.address6)) : .v4(interface.address),
                         isSelected: selected.contains(index))
+                    backend.isDraining = draining.contains(index)
+                    return backend
                 }
             }
             let nodes = try Self.addresses.map { try #require(IPAddress($0)) }
@@ -122,6 +124,48 @@ import Testing
                 let answer = try await ask(host.namespace, Host.outside, 8081)
                 #expect(answer == "\(Host.inside) x")
             }
+        }
+    }
+
+    @Test("A UDP flow moves when its VM leaves the port or its selection, and TCP stays", arguments: [false, true])
+    func leaving(isVersion6: Bool) async throws {
+        try await Pair.with { pair in
+            let host = pair.hosts[0]
+            let bind = isVersion6 ? "[::]" : "0.0.0.0"
+            let address = isVersion6 ? Host.inside6 : Host.inside
+            let ports = ["\(bind):8080:80", "\(bind):8080:80/udp"]
+            try await pair.carry([], selected: [])
+            var machines: [Machine] = []
+            var servers: [Server] = []
+            defer { for server in servers { server.stop() } }
+            for (interface, host) in zip(pair.interfaces, pair.hosts) {
+                let machine = try await Machine(interface, pair.network, on: host)
+                machines.append(machine)
+                servers.append(try await Server(in: machine.namespace, 80, on: isVersion6 ? "::" : "0.0.0.0").start())
+            }
+            let client = try await Client.connect(from: host.world, address, 8080, .udp)
+            try await eventually("nothing has the port") { await client.fails(with: ECONNREFUSED) }
+            try await pair.carry(ports, selected: [1])
+            try await client.reaches(servers[1])
+            let connection = try await Client.connect(from: host.world, address, 8080)
+
+            // A VM that joins takes no flow from another.
+            try await pair.carry(ports, selected: [0, 1])
+            #expect(try await host.flows().contains { $0.transport == .udp && $0.destination.port == 8080 })
+            try await pair.carry(ports, selected: [0])
+            try await client.reaches(servers[0])
+            try await pair.carry(ports, selected: [1], absent: [0])
+            try await client.reaches(servers[1])
+            try await pair.carry(ports, selected: [], absent: [0], draining: [1])
+            try await eventually("the port is closed") { await client.fails(with: ECONNREFUSED) }
+            #expect(try await host.network.holders(ports.compactMap { PublishedPort($0) }).isEmpty)
+            #expect(try await connection.ask("on").hasSuffix(" on"))
+
+            try await pair.carry(ports, selected: [0], absent: [1])
+            try await client.reaches(servers[0])
+            let error = await #expect(throws: SystemError.self) { try await connection.ask("gone") }
+            #expect(error?.errno == ECONNRESET)
+            withExtendedLifetime(machines) {}
         }
     }
 

@@ -291,7 +291,7 @@ import Testing
         }
     }
 
-    @Test("A thousand connections stand while the firewall is replaced, and those of a policy that was closed")
+    @Test("A thousand connections stand while the firewall is replaced, and under a policy that allows them")
     func standing() async throws {
         try await Host.with { host in
             let network = try host.makeNetwork(1)
@@ -311,8 +311,8 @@ import Testing
                 }
                 _ = try await host.output(
                     "nft", ["delete", "chain", "inet", host.names.table, FirewallScript.version])
-                try await host.carry([network], [interface.with(egress: .closed)])
-                #expect(await failure(from: machine.namespace, Host.outside, 80) == EHOSTUNREACH)
+                try await host.carry([network], [interface.with(egress: EgressPolicy("\(Host.outside):80"))])
+                #expect(await failure(from: machine.namespace, Host.second, 80) == EHOSTUNREACH)
                 for client in clients { #expect(try await client.ask("on") == "192.0.2.1 on") }
             }
         }

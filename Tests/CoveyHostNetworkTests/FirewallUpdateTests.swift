@@ -31,9 +31,9 @@ import Testing
             var reused = try network.makeInterface(9)
             (reused.address, reused.isIsolated) = (all[3].address, true)
             let published = [
-                [try all[0].publishing("8080:80", "0.0.0.0:8081:80", "53:53/udp"), all[1]],
+                [try all[0].publishing("8080:80", "0.0.0.0:8081:80", "53:53/udp", "0.0.0.0:54:54/udp"), all[1]],
                 // One of the two ways to port 80 goes, and a host port moves to another VM.
-                [try all[0].publishing("8080:80"), try all[1].publishing("0.0.0.0:8081:81")],
+                [try all[0].publishing("8080:80"), try all[1].publishing("0.0.0.0:8081:81", "0.0.0.0:54:54/udp")],
             ]
             let steps = ([[all[0]], all] + published + [[all[0].with(egress: .closed), all[1], reused], [all[0]]])
                 .map { plan(host, network, $0) }

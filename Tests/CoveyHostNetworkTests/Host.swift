@@ -99,6 +99,15 @@ final class Host: Sendable {
         }
     }
 
+    /// All flows that the host tracks.
+    func flows() async throws -> [Flow] {
+        try await namespace.run {
+            var flows: [Flow] = []
+            try ConntrackSocket().forEach { flows.append($0) }
+            return flows
+        }
+    }
+
     /// Applies a state, and demands that all of it is carried.
     func carry(_ networks: [HostedNetwork], _ interfaces: [HostedInterface] = []) async throws {
         let problems = try await network.apply(NetworkState(networks: networks, interfaces: interfaces))

@@ -71,11 +71,15 @@ final class Client: Sendable {
 
     /// Connects from a namespace. Errors: the errno of connect(2).
     static func connect(
-        from namespace: NetworkNamespace, _ text: String, _ port: UInt16, _ transport: TransportProtocol = .tcp
+        from namespace: NetworkNamespace, _ text: String, _ port: UInt16, _ transport: TransportProtocol = .tcp,
+        binding: (address: String, port: UInt16)? = nil
     ) async throws -> Client {
         let address = try #require(IPAddress(text))
         return try await namespace.run {
             let socket = try openSocket(address, transport)
+            if let binding, let own = IPAddress(binding.address) {
+                try check("bind", binding.address) { withAddress(own, binding.port) { bind(socket.raw, $0, $1) } }
+            }
             try check("connect", "\(text) port \(port)") {
                 withAddress(address, port) { Glibc.connect(socket.raw, $0, $1) }
             }
@@ -89,6 +93,22 @@ final class Client: Sendable {
         try await BlockingPool().run {
             let bytes = Array(text.utf8)
             _ = try check("send") { send(socket, bytes, bytes.count, Int32(MSG_NOSIGNAL)) }
+        }
+    }
+
+    /// Sends a datagram. Returns whether that reports an error, which an earlier datagram has caused.
+    func fails(with number: Int32) async -> Bool {
+        do { try await tell("probe") } catch { return (error as? SystemError)?.errno == number }
+        return false
+    }
+
+    /// Keeps sending datagrams until a server has one.
+    func reaches(_ server: Server) async throws {
+        let text = "\(UInt64.random(in: .min ... .max))"
+        try await eventually("a datagram arrives") {
+            // An error is the answer to an earlier datagram.
+            _ = try? await tell(text)
+            return server.texts.contains(text)
         }
     }
 

@@ -147,7 +147,8 @@ import Testing
             try await host.carry([])
             await host.network.settle()
             #expect(try await host.links().map(\.name) == links)
-            #expect(try await host.output("nft", ["list", "tables"]).isEmpty)
+            #expect(try await !host.output("nft", ["list", "ruleset"]).contains("elements"))
+            #expect(try listFolder(host.folder) == ["network-settings.json"])
             #expect(try listFolder("/proc/self/fd").count <= descriptors + 8)
         }
     }
@@ -180,7 +181,7 @@ import Testing
         }
     }
 
-    private static let steps = 0..<24
+    private static let steps = 0..<25
 
     /// Carries a state until a step, after which nothing is done any more. Returns whether it came to its end.
     private func comes(toEndBefore last: Int, _ host: Host, _ state: NetworkState) async throws -> Bool {

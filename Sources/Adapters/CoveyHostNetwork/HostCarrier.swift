@@ -25,12 +25,15 @@ final class HostCarrier: Sendable {
         var attended: Set<InterfaceKey> = []
         var lost: Set<InterfaceKey> = []
 
-        var clusterPlaces: Set<PortHolds.Place> { Set((wanted?.clusterPorts?.backends ?? []).map { .init($0.port) }) }
+        var clusterPlaces: Set<PortHolds.Place> {
+            Set((wanted?.clusterPorts?.backends ?? []).filter { !$0.isDraining }.map { .init($0.port) })
+        }
     }
 
     let names: HostNames
     let firewall: Firewall
     let hostFirewall: HostFirewall
+    let flows: FlowSweep
     private let folder: String
     private let spare: Int
     private let beforeStep: BeforeStep
@@ -43,13 +46,16 @@ final class HostCarrier: Sendable {
     private let sources = Mutex<[InterfaceKey: [IPAddress]]>([:])
 
     /// The carrier of an instance; nothing is touched.
-    init(_ names: HostNames, folder: String, spare: Int, beforeStep: @escaping BeforeStep = {}) {
+    init(
+        _ names: HostNames, folder: String, runFolder: String? = nil, spare: Int, beforeStep: @escaping BeforeStep = {}
+    ) {
         self.beforeStep = beforeStep
         self.names = names
         self.folder = folder
         self.spare = spare
         firewall = Firewall(names, beforeStep: beforeStep)
         hostFirewall = HostFirewall(instance: names.instance, directory: folder)
+        flows = FlowSweep(folder: runFolder ?? folder)
     }
 
     /// Makes the host carry a state.
@@ -64,8 +70,8 @@ final class HostCarrier: Sendable {
             let hasIPv6 = HostSetting.hasIPv6
             let present = try links.links()
             try links.removeTunnels(present, besides: wanted)
-            let plan = LinkPlan(
-                wanted, links: present, addresses: try links.addresses(), names: names, hasIPv6: hasIPv6)
+            let addresses = try links.addresses()
+            let plan = LinkPlan(wanted, links: present, addresses: addresses, names: names, hasIPv6: hasIPv6)
             var pass = Pass(problems: plan.problems)
             pass.hostBridges = present.filter { $0.kind == "bridge" && !isOurs($0.name) }.map(\.name)
             for link in plan.removals where link.isTap { try links.remove(link) }
@@ -86,7 +92,10 @@ final class HostCarrier: Sendable {
                 let backends = (wanted.clusterPorts?.backends ?? []).filter { hasIPv6 || !$0.address.isVersion6 }
                 try links.ensureNeighbours(backends, on: pass.bridges)
             }
-            try protect(wanted, &pass, &state, hasLeft: plan.hasLeft, hasIPv6: hasIPv6)
+            // The same state is applied again only to undo what other programs have changed.
+            pass.repairs = wanted == state.wanted
+            let rules = try protect(wanted, &pass, &state, hasLeft: plan.hasLeft, hasIPv6: hasIPv6)
+            try sweep(FlowPlan(rules, networks: wanted.networks), present, addresses, repairs: pass.repairs)
             for network in wanted.networks {
                 guard let overlay = wanted.overlay, let bridge = pass.bridges[network.id] else { continue }
                 do { try links.ensureTunnel(network, on: bridge, overlay) } catch { pass.failed(network, error) }
@@ -122,6 +131,7 @@ final class HostCarrier: Sendable {
         var bridges: [NetworkID: Int32] = [:]
         var taps: [(tap: LinkPlan.Tap, name: String)] = []
         var hostBridges: [String] = []
+        var repairs = false
 
         init(problems: [NetworkProblem]) { self.problems = problems }
 
@@ -139,9 +149,7 @@ final class HostCarrier: Sendable {
     /// Settings, ports and firewall, before anything new is on a bridge.
     private func protect(
         _ wanted: NetworkState, _ pass: inout Pass, _ state: inout State, hasLeft: Bool, hasIPv6: Bool
-    ) throws {
-        // The same state is applied again only to undo what other programs have changed.
-        let repairs = wanted == state.wanted
+    ) throws -> FirewallPlan {
         state.wanted = wanted
         let networks = wanted.networks.filter { pass.bridges[$0.id] != nil }
         var plan = FirewallPlan(networks, names: names, hasIPv6: hasIPv6)
@@ -152,30 +160,39 @@ final class HostCarrier: Sendable {
         plan.clusterPorts = wanted.clusterPorts
         plan.heldClusterPorts = holdClusterPorts(&state)
         // A machine that nobody knows is kept from everything.
-        if networks.isEmpty && !hasLeft {
-            // An idle node still answers the probes of its peers.
-            if plan.nodes != nil {
-                try firewall.apply(plan, repairs: repairs)
-            } else if !(try firewall.contents()).tables.isEmpty {
-                try firewall.remove()
-            }
-        } else {
-            plan.unforwarded = try settings(&state).unforwarded
-            plan.hostBridges = pass.hostBridges
-            try firewall.apply(plan, repairs: repairs)
-            let version6 = hasIPv6 && networks.contains { $0.spec.block6 != nil }
-            var settings = try settings(&state)
+        let isIdle = networks.isEmpty && !hasLeft
+        let version6 = hasIPv6 && networks.contains { $0.spec.block6 != nil }
+        var settings = try settings(&state)
+        if !isIdle {
             try beforeStep()
-            try settings.forward(version6: version6) { self.isOurs($0) }
+            try settings.prepareForwarding(version6: version6, isOurs: isOurs)
             state.settings = settings
-            if settings.unforwarded != plan.unforwarded {
-                plan.unforwarded = settings.unforwarded
-                try firewall.apply(plan, repairs: repairs)
-            }
+        }
+        // Forwarding is turned on after these rules exist, and stays on after the last VM.
+        plan.unforwarded = settings.unforwarded
+        plan.hostBridges = pass.hostBridges
+        // An idle node still answers the probes of its peers.
+        if !isIdle || plan.nodes != nil || !plan.unforwarded.isEmpty {
+            try firewall.apply(plan, repairs: pass.repairs)
+        } else if !(try firewall.contents()).tables.isEmpty {
+            try firewall.remove()
+        }
+        if !isIdle {
+            try beforeStep()
+            try settings.forward(version6: version6)
         }
         let addresses = Dictionary(
             plan.machines.map { ($0.interface.key, plan.addresses($0)) }, uniquingKeysWith: { first, _ in first })
         sources.withLock { $0 = addresses }
+        return plan
+    }
+
+    /// Must precede the attachment of taps. The addresses of the bridges among `links` say which flows are ours.
+    private func sweep(_ plan: FlowPlan, _ links: [HostLink], _ addresses: [HostAddress], repairs: Bool) throws {
+        let bridges = Set(links.filter { names.network($0) != nil }.map(\.index))
+        try beforeStep()
+        flows.run(
+            plan, addresses: addresses, gateways: addresses.filter { bridges.contains($0.link) }, repairs: repairs)
     }
 
     private func isOurs(_ link: String) -> Bool {
@@ -195,6 +212,7 @@ final class HostCarrier: Sendable {
     /// What was seen that somebody should know of.
     var remarks: [String] {
         noted.withLock { $0 } + hostFirewallProblems.withLock { $0 } + clusterPortProblems.withLock { $0 }
+            + flows.problems
     }
 
     /// - Parameter restricted: The networks whose tenants are not told who else uses the host.
@@ -380,15 +398,19 @@ extension HostCarrier {
                 names.isOurs($0) || names.isHalfMade(bridge: $0) || names.isTunnel($0)
             }
             for link in all where link.isTap { try links.remove(link) }
+            let addresses = try links.addresses()
             for link in all where !link.isTap { try links.remove(link) }
+            // Before the firewall goes, which keeps the host from routing while forwarding is on.
+            var settings = try settings(&state)
+            try settings.restore()
+            state.settings = nil
             if HostProgram.nft.path != nil {
                 try hostFirewall.revoke()
                 try firewall.remove()
             }
+            let nothing = FlowPlan(FirewallPlan([], names: names, hasIPv6: false), networks: [])
+            try sweep(nothing, all, addresses, repairs: true)
             state.holds.keep([])
-            var settings = try settings(&state)
-            try settings.restore()
-            state.settings = nil
             state.owners = [:]
             state.shapes = [:]
             state.attended = []

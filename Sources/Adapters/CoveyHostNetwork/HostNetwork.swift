@@ -21,10 +21,14 @@ package actor HostNetwork: NetworkHost {
     /// - Parameters:
     ///   - instance: Stands in the names of all links and tables.
     ///   - folder: Holds the host's settings as they were before they were changed.
+    ///   - runFolder: Holds what is known of open connections, and may vanish at a reboot; nil is `folder`.
     ///   - sparePool: How many taps are made ahead of need.
     ///   - namespace: Where it all is; nil is the daemon's own network namespace.
-    package init(instance: InstanceID, folder: String, sparePool: Int = 8, namespace: NetworkNamespace? = nil) {
-        carrier = HostCarrier(HostNames(instance: instance), folder: folder, spare: sparePool)
+    package init(
+        instance: InstanceID, folder: String, runFolder: String? = nil, sparePool: Int = 8,
+        namespace: NetworkNamespace? = nil
+    ) {
+        carrier = HostCarrier(HostNames(instance: instance), folder: folder, runFolder: runFolder, spare: sparePool)
         self.namespace = namespace
     }
 
@@ -51,6 +55,13 @@ package actor HostNetwork: NetworkHost {
     package func tap(_ key: InterfaceKey) -> String? { taps[key] }
 
     package func open(_ openings: [EgressOpening]) async throws { try await run { try $0.open(openings) } }
+
+    /// Records a DNS answer, so that flows to its addresses outlast a change to a policy that allows the name.
+    ///
+    /// - Parameter name: In lower case, without a final dot.
+    package func note(_ name: String, _ addresses: [IPAddress], for key: InterfaceKey) async throws {
+        try await run { $0.flows.note(name, addresses, for: key) }
+    }
 
     package func figures() async throws -> [InterfaceKey: InterfaceFigures] { try await run { try $0.figures() } }
 

@@ -48,6 +48,8 @@ struct UnforwardedLinks: Hashable, Sendable {
     let isVersion6: Bool
     let from: [String]
     let to: [String]
+    /// Whether a link that appears later would not have forwarded either.
+    let coversNewLinks: Bool
 }
 
 /// Settings of the host that we changed, with what they were before, in a file: written before the change.
@@ -68,6 +70,9 @@ struct HostSettings: Sendable {
         /// Unused; earlier releases require the key.
         var quiet: [String] = []
     }
+
+    private static let forwarding4 = HostSetting("net/ipv4/ip_forward")
+    private static let forwarding6 = HostSetting("net/ipv6/conf/all/forwarding")
 
     private let path: String
     private(set) var record: Record
@@ -98,38 +103,40 @@ struct HostSettings: Sendable {
             }
             // IPv4 is forwarded from each link that has the setting. IPv6 has only the global one.
             let sources = links.filter { isVersion6 || $0.before == "0" }.map(\.name)
-            return sources.isEmpty
-                ? nil : UnforwardedLinks(isVersion6: isVersion6, from: sources, to: links.map(\.name))
+            let ofNewLinks = prefix + (isVersion6 ? "conf/all/forwarding" : "conf/default/forwarding")
+            let coversNewLinks = record.entries.contains(Record.Entry(key: ofNewLinks, before: "0"))
+            guard coversNewLinks || !sources.isEmpty else { return nil }
+            return UnforwardedLinks(
+                isVersion6: isVersion6, from: sources, to: links.map(\.name), coversNewLinks: coversNewLinks)
         }
     }
 
-    /// Turns forwarding on. `isOurs` tells our own links, which need no record.
-    mutating func forward(version6: Bool, isOurs: (String) -> Bool) throws {
-        try forward4(isOurs)
-        if version6 { try forward6(isOurs) }
+    /// Saves what ``forward(version6:)`` will change. `isOurs` tells our own links, which need no record.
+    mutating func prepareForwarding(version6: Bool, isOurs: (String) -> Bool) throws {
+        var changing: [HostSetting] = []
+        if Self.forwarding4.value != "1" {
+            // The kernel changes the others along with it (inet_forward_change).
+            changing += [Self.forwarding4, HostSetting("net/ipv4/conf/all/accept_redirects")]
+            changing += try HostSetting.ofLinks("ipv4", "forwarding")
+        }
+        if version6, Self.forwarding6.value != "1" {
+            changing += try [Self.forwarding6] + HostSetting.ofLinks("ipv6", "forwarding")
+            changing += try HostSetting.ofLinks("ipv6", "accept_ra").filter { $0.link != nil && $0.value == "1" }
+        }
+        guard !changing.isEmpty else { return }
+        try note(changing.filter { $0.link.map { !isOurs($0) } ?? true })
     }
 
-    private mutating func forward4(_ isOurs: (String) -> Bool) throws {
-        let forwarding = HostSetting("net/ipv4/ip_forward")
-        if forwarding.value == "1" { return }
-        // The kernel changes these along with it (inet_forward_change).
-        let along =
-            [HostSetting("net/ipv4/conf/all/accept_redirects")] + (try HostSetting.ofLinks("ipv4", "forwarding"))
-        try note([forwarding] + along.filter { $0.link.map { !isOurs($0) } ?? true })
-        try forwarding.set("1")
-    }
-
-    private mutating func forward6(_ isOurs: (String) -> Bool) throws {
-        let forwarding = HostSetting("net/ipv6/conf/all/forwarding")
-        if forwarding.value == "1" { return }
-        let links = try HostSetting.ofLinks("ipv6", "forwarding")
+    /// Turns forwarding on.
+    func forward(version6: Bool) throws {
+        try Self.forwarding4.set("1")
+        guard version6, Self.forwarding6.value != "1" else { return }
         // A router does not listen to routers, unless it is told to: the host keeps the default route that it was given.
-        let listening = try HostSetting.ofLinks("ipv6", "accept_ra").filter { setting in
-            setting.value == "1" && setting.link.map { !isOurs($0) } ?? false
+        for entry in record.entries where entry.key.hasSuffix("/accept_ra") {
+            let setting = HostSetting(entry.key)
+            if setting.value == "1" { try setting.set("2") }
         }
-        try note([forwarding] + (links + listening).filter { $0.link.map { !isOurs($0) } ?? true })
-        for setting in listening { try setting.set("2") }
-        try forwarding.set("1")
+        try Self.forwarding6.set("1")
     }
 
     private mutating func note(_ settings: [HostSetting]) throws {

@@ -21,7 +21,9 @@ struct Networking: Sendable {
             names = NoNames()
             return
         }
-        let network = HostNetwork(instance: instance, folder: settings.paths.state, sparePool: settings.spareTaps)
+        let network = HostNetwork(
+            instance: instance, folder: settings.paths.state, runFolder: settings.paths.run,
+            sparePool: settings.spareTaps)
         let policies = EgressPolicies()
         let opener = EgressOpener(host: network, policies: policies) { error in
             logger.error("cannot allow egress to a DNS name's addresses", metadata: ["error": "\(error)"])
@@ -33,8 +35,22 @@ struct Networking: Sendable {
         names = NamesServer(
             NamesSettings(
                 host: settings.namesEndpoint.map { SocketEndpoint($0.address, port: $0.port) }, upstreams: upstreams,
-                link: { HostNetwork.bridge(of: $0.id, instance: instance) }), reactor: reactor, listener: opener,
-            policies: policies)
+                link: { HostNetwork.bridge(of: $0.id, instance: instance) }), reactor: reactor,
+            listener: AnswerRecorder(host: network, opener: opener, logger: logger), policies: policies)
+    }
+}
+
+/// Tells the host which name an address was given for, before the address is opened.
+private struct AnswerRecorder: AnswerListener {
+    let host: HostNetwork
+    let opener: EgressOpener
+    let logger: Logger
+
+    func answers(_ name: String, to key: InterfaceKey, addresses: [IPAddress], timeToLive: Duration) async {
+        do { try await host.note(name, addresses, for: key) } catch {
+            logger.error("cannot record a DNS answer", metadata: ["error": "\(error)"])
+        }
+        await opener.answers(name, to: key, addresses: addresses, timeToLive: timeToLive)
     }
 }
 
@@ -138,7 +154,7 @@ package struct HostChanges: Sendable {
         try await pool.run { try refuseRunning() }
         // First of all what may be refused.
         let left = try await OwnMember.end(state, run: run, instance)
-        try await HostNetwork(instance: instance, folder: state, sparePool: 0).uninstall()
+        try await HostNetwork(instance: instance, folder: state, runFolder: run, sparePool: 0).uninstall()
         // Whatever the settings say now, a file of ours may be there.
         let anywhere = SocketEndpoint(.v4(IPv4Address(bits: 0x7F00_0001)), port: 53)
         try await ResolvedRoute.host(anywhere, instance, pool).remove()

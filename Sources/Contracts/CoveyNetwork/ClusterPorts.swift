@@ -29,8 +29,10 @@ package struct ClusterPorts: Hashable, Sendable {
         package var mac: MACAddress
         /// The VM's address, of the port's IP version.
         package var address: IPAddress
-        /// Whether it gets new connections. Open ones are forwarded regardless.
+        /// Whether it gets new connections. Open TCP connections are forwarded regardless.
         package var isSelected: Bool
+        /// Whether the VM has given up the port, and is listed only for its open connections.
+        package var isDraining = false
 
         /// Puts the parts together.
         package init(port: PublishedPort, network: NetworkID, mac: MACAddress, address: IPAddress, isSelected: Bool) {

@@ -40,7 +40,8 @@ extension FirewallPlan {
                     FirewallElement(
                         family: .routed, set: $0.address.isVersion6 ? "published6" : "published4",
                         key: "\($0.address) . \($0.port.transport.rawValue) . \($0.port.guestPort)")
-                })
+                }
+        ).union(PortRoutes(self).reservations)
     }
 
     private func isolation(of machine: Machine) -> [FirewallElement] {

@@ -16,13 +16,23 @@ enum FirewallRules {
     /// Drops what the host routes between its own links only because Covey turned forwarding on.
     private static func unforwarded(_ plan: FirewallPlan) -> [String] {
         func list(_ links: [String]) -> String { "{ \(links.map { "\"\($0)\"" }.joined(separator: ", ")) }" }
-        return ["chain unforwarded {", "type filter hook forward priority filter; policy accept;"]
-            // With br_netfilter, frames that a bridge switches pass this hook too.
-            + plan.hostBridges.filter { bridge in plan.unforwarded.contains { $0.from.contains(bridge) } }
+        func rules(_ links: UnforwardedLinks) -> [String] {
+            var rules = links.from.isEmpty ? [] : ["iifname \(list(links.from)) oifname \(list(links.to)) drop"]
+            guard links.coversNewLinks else { return rules }
+            let forwarding = links.to.filter { !links.from.contains($0) }
+            if !forwarding.isEmpty { rules.append("iifname \(list(forwarding)) accept") }
+            // A new bridge is ours, or that of a program such as Docker, which would have turned forwarding on itself.
+            let known = list(["lo"] + links.to)
+            return rules + ["iif", "oif"].map { "meta \($0)kind \"bridge\" \($0)name != \(known) accept" } + ["drop"]
+        }
+        // With br_netfilter, frames that a bridge switches pass this hook too.
+        let switched = plan.hostBridges.filter { bridge in plan.unforwarded.contains { $0.from.contains(bridge) } }
             .map { "iifname \(list([$0])) oifname \(list([$0])) accept" }
-            + plan.unforwarded.map {
-                "meta nfproto \($0.isVersion6 ? "ipv6" : "ipv4") iifname \(list($0.from)) oifname \(list($0.to)) drop"
-            } + ["}"]
+        let routed = plan.unforwarded.flatMap { links in
+            rules(links).map { "meta nfproto \(links.isVersion6 ? "ipv6" : "ipv4") \($0)" }
+        }
+        return ["chain unforwarded {", "type filter hook forward priority filter; policy accept;"] + switched + routed
+            + ["}"]
     }
 
     /// Keeps the networks of restricted tenants from private addresses. A chain of its own comes before the egress
@@ -94,16 +104,18 @@ enum FirewallRules {
             "}",
             "chain from_machine {",
             "oifname \(ours) jump isolation",
-            "ct state established,related accept",
             // Frames between machines of one network come by here where br_netfilter is loaded.
             "iifname . oifname @same_link accept",
             "ct state invalid drop",
             "oifname \(ours) jump between",
+            "ct state established,related accept",
             "iifname . ip saddr vmap @egress4",
             "iifname . ip6 saddr vmap @egress6",
             "goto deny",
             "}",
             "chain between {",
+            // Otherwise a connection that was cut could be taken up again by its other end.
+            "ct state new tcp flags & syn == 0 goto deny",
             "iifname @shared oifname @shared return",
             "goto deny",
             "}",
@@ -123,6 +135,8 @@ enum FirewallRules {
             "meta pkttype { broadcast, multicast } drop",
             "counter name iifname . ip saddr map @denied4",
             "counter name iifname . ip6 saddr map @denied6",
+            // An ICMP error does not end a connection that is open.
+            "tcp flags & (syn | rst) == 0 reject with tcp reset",
             "reject with icmpx type admin-prohibited",
             "}",
         ]
@@ -151,7 +165,9 @@ enum FirewallRules {
             "iifname \(ours) goto to_this_host",
             "}",
             "chain to_this_host {",
-            "ct state established,related accept",
+            // What a VM has begun is checked for every packet, so that it ends with the network's host access.
+            "ct direction reply accept",
+            "ct state related accept",
             "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255 accept",
             "iifname . ip daddr @gateways4 jump gateway",
             "iifname . ip6 daddr @gateways6 jump gateway",
@@ -191,6 +207,11 @@ enum FirewallRules {
             // A machine that reaches its own network by a published port: the answer must come back by us.
             "oifname \(ours) ct status dnat ip saddr . ip daddr @same4 masquerade",
             "oifname \(ours) ct status dnat ip6 saddr . ip6 daddr @same6 masquerade",
+            // A VM that sent from another's published port would get the packets that its peer sends to that port.
+            "oifname != \(ours) ip saddr @blocks4 udp sport @udp_ports4 ip saddr . udp sport != @udp_owners4 "
+                + "masquerade random",
+            "oifname != \(ours) ip6 saddr @blocks6 udp sport @udp_ports6 ip6 saddr . udp sport != @udp_owners6 "
+                + "masquerade random",
             "oifname != \(ours) ip saddr @blocks4 ip daddr != @blocks4 masquerade",
             "oifname != \(ours) ip6 saddr @blocks6 ip6 daddr != @blocks6 masquerade",
             "}",

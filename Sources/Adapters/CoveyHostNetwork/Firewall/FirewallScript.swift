@@ -161,6 +161,8 @@ extension FirewallScript {
                 map(name, "\(key) : \(address) . inet_service", elements[name] ?? [])
             }
             set("published\(version)", "\(address) . \(port)", elements["published\(version)"] ?? [])
+            set("udp_ports\(version)", "inet_service", elements["udp_ports\(version)"] ?? [])
+            set("udp_owners\(version)", "\(address) . inet_service", elements["udp_owners\(version)"] ?? [])
         }
     }
 

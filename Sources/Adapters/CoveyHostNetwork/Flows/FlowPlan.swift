@@ -1,0 +1,40 @@
+internal import CoveyModel
+internal import CoveyNetwork
+
+/// The part of a ``FirewallPlan`` that decides which flows may continue.
+struct FlowPlan: Sendable {
+    /// The networks, including those whose bridges could not be set up.
+    let networks: [HostedNetwork]
+    /// Where ports lead.
+    let routes: PortRoutes
+    /// The addresses of the VMs that have cluster ports, on any node.
+    let backends: Set<IPAddress>
+    /// The VMs of this host, by address.
+    let owners: [IPAddress: FlowHistory.Owner]
+
+    /// Extracts it from the plan of some networks.
+    init(_ plan: FirewallPlan, networks: [HostedNetwork]) {
+        self.networks = networks
+        routes = PortRoutes(plan)
+        backends = Set(plan.clusterPorts?.backends.map(\.address) ?? [])
+        var owners: [IPAddress: FlowHistory.Owner] = [:]
+        for machine in plan.machines {
+            let interface = machine.interface
+            guard let network = networks.first(where: { $0.id == interface.network }) else { continue }
+            let owner = FlowHistory.Owner(key: interface.key, policy: interface.egress ?? network.spec.egress)
+            for address in plan.addresses(machine) { owners[address] = owner }
+        }
+        self.owners = owners
+    }
+
+    /// The network that an address is in; nil for any other address.
+    func network(of address: IPAddress) -> HostedNetwork? {
+        networks.first { $0.spec.block.contains(address) || $0.spec.block6?.contains(address) == true }
+    }
+
+    /// Whether the change from an earlier plan can end a flow. The start or stop of a VM without ports cannot.
+    func mayEndFlows(of earlier: FlowPlan, _ history: FlowHistory) -> Bool {
+        networks != earlier.networks || routes != earlier.routes || backends != earlier.backends
+            || owners.contains { history.owners[$0.key, default: $0.value] != $0.value }
+    }
+}
