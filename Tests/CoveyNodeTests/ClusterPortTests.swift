@@ -6,6 +6,8 @@ import CoveyTesting
 import Synchronization
 import Testing
 
+@testable import CoveyNode
+
 @Suite("Cluster ports on a node", .timeLimit(.minutes(10))) struct ClusterPortTests {
     /// Waits until exactly these VMs get new connections.
     private func awaitSelected(_ machines: [VirtualMachine], _ rig: Rig) async throws {
@@ -16,6 +18,29 @@ import Testing
                 Set(($0.applied.clusterPorts?.backends ?? []).filter(\.isSelected).map(\.mac)) != wanted
             }) { try await Task.sleep(for: .milliseconds(2)) }
         }
+    }
+
+    @Test("a VM that gives up its ports drains until it is gone or claims one again")
+    func draining() throws {
+        let interface = HostedInterface(
+            key: InterfaceKey(machine: Rig.ids.next(VirtualMachine.self), index: 0), name: "web", tenant: "default",
+            network: Rig.ids.next(Network.self), mac: MACAddress(bits: 2), address: IPv4Address(bits: 0x0A01_0002),
+            owner: 0)
+        let backend = ClusterPorts.Backend(
+            port: PublishedPort(hostPort: 8080, guestPort: 80), network: interface.network, mac: interface.mac,
+            address: .v4(interface.address), isSelected: true)
+        let claimed = ClusterPorts(relay: ClusterPorts.Relay(Rig.ids.next(Node.self)), backends: [backend])
+        var drain = ClusterPortDrain()
+        for _ in 0..<2 {
+            drain.update(claimed)
+            drain.keep([])
+            #expect(drain.ports == claimed)
+            drain.update(nil)
+            drain.keep([interface])
+            #expect(drain.ports?.backends.map { $0.isDraining && !$0.isSelected } == [true])
+        }
+        drain.keep([])
+        #expect(drain.ports == nil)
     }
 
     @Test("connections go to the ready VMs, to others that run if none is ready, and never to a stopped one")

@@ -63,6 +63,12 @@ extension Rig {
                 time.clock.advance(by: .seconds(20))
                 return rig.carried == NetworkState()
             }
+            guard !stopsDaemon else { return }
+            let before = rig.networks.state.withLock(\.applications)
+            try await rig.eventually("the firewall of the idle host is repaired") {
+                time.clock.advance(by: .seconds(20))
+                return rig.networks.state.withLock(\.applications) > before + 1
+            }
         }
     }
 

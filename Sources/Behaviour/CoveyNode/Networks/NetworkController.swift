@@ -32,7 +32,8 @@ actor NetworkController {
     private var dns = DNSRecords()
     /// The other nodes; nil outside a cluster.
     private var remote: RemoteNetworks?
-    private var clusterPorts: ClusterPorts?
+    private var drain = ClusterPortDrain()
+    private var clusterPorts: ClusterPorts? { drain.ports }
     private var knowsClusterPorts = false
     /// Machines whose guests still have the addresses of the one that they were copied from.
     private var apartMachines: Set<MachineID> = []
@@ -192,7 +193,9 @@ actor NetworkController {
         // Otherwise the first round would close them. A reading of the watch is at least as new.
         let first = knowsClusterPorts ? nil : try await clusterPortWatch.current()
         if !knowsClusterPorts { await changed(first) }
-        for id in clusterPorts?.networks ?? [] where networks[id] == nil {
+        // The watch of networks may be later, and a network that the first round lacks loses its connections.
+        let used = machines.flatMap { $0.spec.networks.compactMap(\.networkID) }
+        for id in Set(used).union(clusterPorts?.networks ?? []).sorted() where networks[id] == nil {
             networks[id] = try await ifFound { @Sendable [records] in try await records.get(id) }
         }
         policies.update(with: try await tenants.policies())
@@ -235,7 +238,7 @@ actor NetworkController {
     private func changed(_ ports: ClusterPorts?) async {
         knowsClusterPorts = true
         guard ports != clusterPorts, !(host is NoNetworks) else { return }
-        clusterPorts = ports
+        drain.update(ports)
         changes += 1
         await settleOrSay()
     }
@@ -326,7 +329,7 @@ actor NetworkController {
                 throw error
             }
             lastUse = lastUse.filter { node.clock.uptime() - $0.value < Self.interval / 2 }
-            guard !carried.isEmpty || clusterPorts != nil || held != state else { continue }
+            // Also without VMs: the firewall keeps an idle host from routing.
             held = nil
             changes += 1
             await settleOrSay()
@@ -385,6 +388,8 @@ actor NetworkController {
     private func bring() async throws {
         // In here, before it has a result: whoever waits for that looks at `round` again without a pause.
         defer { round = nil }
+        // On a single host, connections need no path between nodes.
+        drain.keep(remote.map { $0.interfaces + named.values.joined() } ?? [])
         let (at, state, host) = (changes, state, host)
         if held == nil || !problems.isEmpty { dns.reset() }
         if state != held {
@@ -425,7 +430,7 @@ actor NetworkController {
 
     /// Says in a machine's conditions that packets of it were refused, once they were.
     private func sayDenied() async {
-        guard let all = try? await host.figures() else { return }
+        guard !carried.isEmpty, let all = try? await host.figures() else { return }
         for (id, interfaces) in carried.sorted(by: { $0.key < $1.key }) {
             let figures = interfaces.compactMap { all[$0.key] }
             let count = figures.reduce(0) { $0 + $1.deniedPackets }
