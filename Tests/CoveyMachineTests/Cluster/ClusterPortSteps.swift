@@ -54,7 +54,7 @@ struct ClusterPortSteps {
         #expect(row?.suffix(2) == [owner, "0.0.0.0:8080:80"])
     }
 
-    /// A connection through each node stays open while the VM moves away and back.
+    /// A connection through each node stays open while the VM moves away and back, and gives up the port.
     private func migrate() async throws {
         let a = cluster.a
         try await a.succeed("vm", "set", "early", "--cluster-port", "7000:7")
@@ -66,15 +66,16 @@ struct ClusterPortSteps {
                     try: return socket.create_connection(("127.0.0.1", 7000), 200)
                     except ConnectionRefusedError: time.sleep(0.2)
             connection = connect().makefile("rw")
-            for target in sys.argv[3:]:
-                subprocess.run([sys.argv[1], "--host", sys.argv[2], "vm", "migrate", "early", "--mode", "live", "--to", target], check=True, stdout=2)
-                print(target, file=connection, flush=True)
+            move = ["migrate", "early", "--mode", "live", "--to"]
+            for words in [move + ["b"], ["set", "early", "--no-cluster-port", "7000"], ["set", "early", "--cluster-port", "7000:7"], move + ["a"]]:
+                subprocess.run([sys.argv[1], "--host", sys.argv[2], "vm"] + words, check=True, stdout=2)
+                print(words[-1], file=connection, flush=True)
                 print(connection.readline(), end="")
             """
         try writeFileAtomically("\(cluster.directory)/client.py", Array(client.utf8))
         let outcome = try await a.shell(
-            "python3 \(cluster.directory)/client.py \(cluster.programs.covey) unix:\(a.root)/covey.sock b a")
-        #expect(outcome.lines == ["b", "a"], "\(outcome)")
+            "python3 \(cluster.directory)/client.py \(cluster.programs.covey) unix:\(a.root)/covey.sock")
+        #expect(outcome.lines == ["b", "7000", "7000:7", "a"], "\(outcome)")
         try await a.succeed("vm", "set", "early", "--no-cluster-port", "7000")
     }
 }

@@ -106,6 +106,20 @@ struct NetworkTests {
             _ = try await holder.end(within: .seconds(10))
             #expect(try await host.isGone("other"))
 
+            // Both datagrams belong to one flow, which begins before the port is published.
+            let send = """
+                python3 -c 'import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(("", 4000)); \
+                s.sendto(b"x", ("198.51.100.2", 9100))'
+                """
+            let closedPorts = "awk '/^Udp: [0-9]/ { print $3 }' /proc/net/snmp"
+            let before = try await host.guest("web", closedPorts).text
+            #expect(try await network.runOutside(send).code == 0)
+            try await host.succeed("vm", "set", "web", "-p", "0.0.0.0:9100:7100/udp")
+            #expect(try await network.runOutside(send).code == 0)
+            try await eventually("the guest counts the datagram") {
+                try await host.guest("web", closedPorts).text != before
+            }
+
             let ports = try await host.succeed("vm", "ports", "web")
             #expect(ports.text.contains("8080") && ports.text.contains("busybox"), "\(ports)")
         }
@@ -209,6 +223,7 @@ struct NetworkTests {
                 try await host.succeed("vm", "inspect", "one").text.contains("EgressDenied")
             }
             #expect(try await host.succeed("events", "--vm", "one", "-o", "json").text.contains("egressDenied"))
+            try await openConnections(host, network)
             try await host.succeed("vm", "set", "one", "--egress", "open")
             #expect(try await get("203.0.113.2").code == 0)
 
@@ -225,6 +240,25 @@ struct NetworkTests {
 
             try await host.succeed("vm", "set", "one", "--egress", "closed")
             #expect(try await get("203.0.113.2").code != 0)
+        }
+    }
+
+    /// Of two connections of the VM `one`, a new policy cuts that whose name it drops.
+    private func openConnections(_ host: TestHost, _ network: TestNetwork) async throws {
+        try network.answer(["kept.example": ["203.0.113.1"], "cut.example": ["203.0.113.2"]])
+        try await host.succeed("vm", "set", "one", "--egress", "*.example:7000")
+        for name in ["kept", "cut"] {
+            let script = "while echo x; do sleep 0.2; done | { nc \(name).example 7000; echo ended; } > /tmp/\(name)"
+            try await host.succeed("exec", "-d", "one", "--", "sh", "-c", script)
+        }
+        try await eventually("both are open") {
+            try await host.guest("one", "grep -q x /tmp/kept && grep -q x /tmp/cut").code == 0
+        }
+        try await host.succeed("vm", "set", "one", "--egress", "kept.example:7000")
+        try await eventually("one is cut") { try await host.guest("one", "grep -q ended /tmp/cut").code == 0 }
+        let echoed = try await host.guest("one", "cat /tmp/kept").lines.count
+        try await eventually("the other continues") {
+            try await host.guest("one", "cat /tmp/kept").lines.count > echoed + 1
         }
     }
 
