@@ -47,8 +47,9 @@ import Testing
             let upload = try await Client.connect(from: machine.namespace, denied, 4001, .udp, binding: (any, 4000))
             let download = try await Client.connect(from: host.world, uplink, 4000, .udp, binding: (denied, 4001))
             try await upload.tell("up")
-            #expect(try await download.ask("down") == "up")
-            #expect(try await upload.ask("up") == "down")
+            #expect(try await download.hear() == "up")
+            try await download.tell("down")
+            #expect(try await upload.hear() == "down")
             try await expectOpen(doomed, kept, inbound)
 
             let policy = try #require(EgressPolicy("192.0.2.0/24:80/tcp,[2001:db8::/32]:80/tcp"))

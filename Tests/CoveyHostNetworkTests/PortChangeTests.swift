@@ -59,7 +59,7 @@ import Testing
             let peer = try await Client.connect(
                 from: host.world, Host.inside, 5000, .udp, binding: (Host.outside, 6000))
             try await old.tell("hello")
-            #expect(try await peer.ask("back") == "hello", "a VM sends from its own port")
+            #expect(try await peer.hear() == "hello", "a VM sends from its own port")
 
             try await host.carry([network], [all[0], try all[1].publishing(port)])
             try await eventually("it sends from another port") { await old.fails(with: ECONNREFUSED) }

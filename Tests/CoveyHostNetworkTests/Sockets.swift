@@ -112,6 +112,12 @@ final class Client: Sendable {
         }
     }
 
+    /// Reads what comes next.
+    func hear() async throws -> String {
+        let socket = socket.raw
+        return try await BlockingPool().run { try Client.receive(socket) }
+    }
+
     /// Sends a text and reads the answer.
     func ask(_ text: String) async throws -> String {
         let socket = socket.raw
