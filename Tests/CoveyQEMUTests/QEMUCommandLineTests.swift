@@ -128,7 +128,6 @@ struct QEMUCommandLineTests {
         plan.slots = 2
         plan.disks.append(
             DiskPlan(path: "/v/data", format: .raw, readOnly: false, serial: "covey-vol-0123456789", slot: 1))
-        plan.diskLimit = TrafficLimit(operationsPerSecond: 100)
         let arguments = Self.line(plan).arguments
         #expect(arguments.contains { $0.hasPrefix("microvm,rtc=on,acpi=on,pcie=on,") })
         #expect(arguments.contains { $0.contains(" pcie_ports=native ") && !$0.contains("pci=off") })
@@ -137,7 +136,6 @@ struct QEMUCommandLineTests {
         let port = try #require(devices.firstIndex(of: "pcie-root-port,id=port1,bus=pcie.0,chassis=2,slot=2"))
         let disk = "virtio-blk-pci,bus=port1,id=plug1-device,drive=plug1,serial=covey-vol-0123456789"
         #expect(try #require(devices.firstIndex(of: disk)) > port)
-        #expect(arguments.contains { $0.contains("\"id\":\"plug1-limit\"") })
         #expect(
             devices.filter { $0.hasPrefix("virtio-blk-device") } == before.filter { $0.hasPrefix("virtio-blk-device") })
         try QEMUDriver.check(plan)
@@ -164,35 +162,22 @@ struct QEMUCommandLineTests {
         #expect(!Self.line(plan).arguments.joined(separator: " ").contains("cv01234567"))
     }
 
-    @Test("a limit stands before each disk that may be written to, and before no other")
+    @Test("a disk limit adds no node, which would also limit block jobs")
     func diskLimits() throws {
         var plan = try Self.plan()
         let before = Self.line(plan).arguments
-        plan.diskLimit = TrafficLimit()
-        #expect(Self.line(plan).arguments == before, "a limit that bounds nothing is none")
         plan.diskLimit = TrafficLimit(bytesPerSecond: 1 << 20, operationsPerSecond: 100, burstBytes: 4 << 20)
-        let arguments = Self.line(plan).arguments
-        #expect(
-            arguments.contains(
-                #"{"qom-type":"throttle-group","id":"disk0-limit","limits":{"bps-total":1048576,"#
-                    + #""bps-total-max":4194304,"iops-total":100}}"#))
-        #expect(
-            arguments.contains(
-                "driver=throttle,node-name=disk0,throttle-group=disk0-limit,file=disk0-image,discard=unmap,"
-                    + "cache.direct=off,cache.no-flush=off,read-only=off"))
-        #expect(arguments.contains { $0.hasPrefix("driver=qcow2,node-name=disk0-image,file=disk0-file,") })
-        #expect(arguments.contains("virtio-blk-device,id=disk0-device,drive=disk0,serial=covey-root"))
-        #expect(arguments.filter { $0.contains("disk1") } == before.filter { $0.contains("disk1") })
+        #expect(Self.line(plan).arguments == before)
     }
 
-    @Test("a burst of less than a second's worth cannot be told to QEMU, and is a tenth of it")
+    @Test("rates and bursts that QEMU would refuse are left out or capped")
     func bursts() {
-        #expect(
-            QEMUCommandLine.throttle(TrafficLimit(bytesPerSecond: 1000, burstBytes: 999)) == #""bps-total":1000"#)
-        #expect(QEMUCommandLine.throttle(TrafficLimit(operationsPerSecond: 5, burstBytes: 10)) == #""iops-total":5"#)
-        #expect(QEMUCommandLine.throttle(TrafficLimit(bytesPerSecond: 0, operationsPerSecond: -1)) == nil)
-        #expect(
-            QEMUCommandLine.throttle(TrafficLimit(bytesPerSecond: .max)) == #""bps-total":1000000000000000"#)
+        func rates(_ limit: TrafficLimit) -> [String: Int64] { DiskLimits.rates(limit).filter { $0.value != 0 } }
+        #expect(rates(TrafficLimit(bytesPerSecond: 1000, burstBytes: 1000)) == ["bps": 1000, "bps_max": 1000])
+        #expect(rates(TrafficLimit(bytesPerSecond: 1000, burstBytes: 999)) == ["bps": 1000])
+        #expect(rates(TrafficLimit(operationsPerSecond: 5, burstBytes: 10)) == ["iops": 5])
+        #expect(rates(TrafficLimit(bytesPerSecond: 0, operationsPerSecond: -1)) == [:])
+        #expect(rates(TrafficLimit(bytesPerSecond: .max)) == ["bps": 1_000_000_000_000_000])
     }
 
     @Test("no path of the host is among the arguments")

@@ -84,9 +84,8 @@ struct QEMUNetworkTests {
             run.plan.disks = [DiskPlan(path: disk, format: .raw, readOnly: false, serial: "covey-root")]
             run.plan.diskLimit = TrafficLimit(bytesPerSecond: 1 << 20, operationsPerSecond: 500)
             let vmm = try #require(try await run.launch() as? QEMUMachine)
-            let limits = try await vmm.client.execute(
-                "qom-get", ["path": "/objects/disk0-limit", "property": "limits"])
-            #expect(limits["bps-total"] == .integer(1 << 20) && limits["iops-total"] == .integer(500))
+            let device = try await vmm.client.list("query-block").first?["inserted"]
+            #expect(device?["bps"] == .integer(1 << 20) && device?["iops"] == .integer(500))
             let idle = try await vmm.figures()
             #expect(idle.disks == [DiskFigures(index: 0)])
             try await vmm.resume()

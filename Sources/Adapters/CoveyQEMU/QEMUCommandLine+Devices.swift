@@ -21,9 +21,6 @@ extension QEMUCommandLine {
         node.hasPrefix(plugNode) ? "/machine/peripheral/\(device(node))/virtio-backend" : device(node)
     }
 
-    /// The name of the group that holds a node's limit, where the plan has one.
-    static func limitGroup(_ node: String) -> String { "\(node)-limit" }
-
     /// The port that is a place to plug a disk into.
     static func port(_ slot: Int) -> String { "port\(slot)" }
 
@@ -35,12 +32,11 @@ extension QEMUCommandLine {
         }
     }
 
-    /// The disks, with a throttle before each that may be written to where the plan has a limit.
+    /// The disks. ``DiskFlush`` repeats the options of the writable nodes, and relies on the nodes' names.
     var disks: [String] {
         zip(plan.disks, numbers.disks).enumerated().flatMap { index, pair in
             let (disk, number) = pair
             let name = Self.node(disk, at: index)
-            let limit = disk.readOnly ? nil : plan.diskLimit.flatMap(Self.throttle)
             var arguments: [String] = []
             if let backing = number.backing { arguments += file(backing, name: "\(name)-base", readOnly: true) }
             arguments += file(number.file, name: "\(name)-file", readOnly: disk.readOnly, isDevice: disk.isDevice)
@@ -58,56 +54,15 @@ extension QEMUCommandLine {
                 below = made
             }
             let backing = below.map { ",backing=\($0)" } ?? ""
-            let image = limit == nil ? name : "\(name)-image"
             arguments += node(
-                "driver=\(disk.format.rawValue),node-name=\(image),file=\(name)-file\(backing),discard=unmap",
+                "driver=\(disk.format.rawValue),node-name=\(name),file=\(name)-file\(backing),discard=unmap",
                 readOnly: disk.readOnly)
-            if let limit {
-                arguments += [
-                    "-object", #"{"qom-type":"throttle-group","id":"\#(Self.limitGroup(name))","limits":{\#(limit)}}"#,
-                ]
-                arguments += node(
-                    "driver=throttle,node-name=\(name),throttle-group=\(Self.limitGroup(name)),file=\(image),discard=unmap",
-                    readOnly: false)
-            }
             let kind = disk.slot.map { "virtio-blk-pci,bus=\(Self.port($0))" } ?? "virtio-blk-device"
             return arguments + [
                 "-device", "\(kind),id=\(Self.device(name)),drive=\(name),serial=\(escaped(disk.serial))",
             ]
         }
     }
-
-    /// A limit as the members of QEMU's `ThrottleLimits`; nil where it bounds nothing. Without a burst, a tenth of a
-    /// second's worth passes at once; one of less than a second's worth cannot be told to QEMU and counts as none.
-    /// Source: QEMU, qapi/block-core.json, util/throttle.c.
-    static func throttle(_ limit: TrafficLimit) -> String? {
-        var members: [(String, Int64)] = []
-        if let bytes = limit.bytesPerSecond, bytes > 0 {
-            members.append(("bps-total", min(bytes, mostPerSecond)))
-            if let burst = limit.burstBytes, burst >= bytes {
-                members.append(("bps-total-max", min(burst, mostPerSecond)))
-            }
-        }
-        if let operations = limit.operationsPerSecond, operations > 0 {
-            members.append(("iops-total", min(operations, mostPerSecond)))
-        }
-        return members.isEmpty ? nil : members.map { "\"\($0)\":\($1)" }.joined(separator: ",")
-    }
-
-    /// A limit as all members of QEMU's `ThrottleLimits` that we use, for a disk that is in use; 0 is without bound.
-    static func throttleMembers(_ limit: TrafficLimit) -> [(String, JSONValue)] {
-        let bytes = min(max(limit.bytesPerSecond ?? 0, 0), mostPerSecond)
-        let burst = min(limit.burstBytes ?? 0, mostPerSecond)
-        let operations = min(max(limit.operationsPerSecond ?? 0, 0), mostPerSecond)
-        return [
-            ("bps-total", .integer(bytes)),
-            ("bps-total-max", .integer(bytes > 0 && burst >= bytes ? burst : 0)),
-            ("iops-total", .integer(operations)),
-        ]
-    }
-
-    /// QEMU's `THROTTLE_VALUE_MAX`.
-    private static let mostPerSecond: Int64 = 1_000_000_000_000_000
 
     /// A file as a node. The host's page cache is used, and what the guest flushes is flushed to the disk.
     private func file(_ number: Int32, name: String, readOnly: Bool, isDevice: Bool = false) -> [String] {

@@ -75,6 +75,7 @@ extension QEMUDriver {
                 throw CoveyError(.failure, "QEMU started in state \(status ?? "unknown") instead of \(first)")
             }
             try await client.execute("chardev-change", command.consoleWithInput, within: deadlines.ready)
+            try await DiskLimits(client: client).apply(plan)
             if let state {
                 if plan.state?.memory != nil { try await client.leaveMemoryOut(true) }
                 try await client.load(from: state, version: version, within: deadlines.load(plan.memory))

@@ -15,6 +15,7 @@ extension QEMUMachine: BackupVMM {
         -> [any DiskCapture]
     {
         try await abortCapture()
+        try await limits.moveToDevices()
         do {
             var (actions, captures): ([JSONValue], [Qcow2Capture]) = ([], [])
             for (index, disk) in try await client.disks(serials).enumerated() {

@@ -21,6 +21,7 @@ extension QEMUMachine: MigratingVMM {
             try MemoryLeft.check(
                 for: ByteCount(Int64(memory.size) - (try FileFacts(descriptor: memory.file.raw).allocated)))
         }
+        try await limits.moveToDevices()
         var channels = [try await channel("memory")]
         for index in disks.indices { channels.append(try await channel(mirrors.target(index))) }
         return LiveTransfer(channels: channels) { [self] report in

@@ -39,7 +39,7 @@ extension QEMUMachine: PluggingVMM {
                     "id": .string(QEMUCommandLine.device(node)), "drive": .string(node),
                     "serial": .string(disk.serial),
                 ]))
-            if let limit { try await self.limit(node: node, to: limit) }
+            if let limit { try await limits.set(limit, on: node) }
         } catch {
             var problem = CoveyError.wrapping(error)
             // In a task of its own, awaited here, since the caller's may have been cancelled.
@@ -67,7 +67,7 @@ extension QEMUMachine: PluggingVMM {
     }
 
     package func limit(slot: Int, to limit: TrafficLimit?) async throws {
-        try await self.limit(node: QEMUCommandLine.node(slot: slot), to: limit)
+        try await limits.set(limit, on: QEMUCommandLine.node(slot: slot))
     }
 
     /// A file and what lies in it, as `blockdev-add` takes them; as the command line has them for other disks.
