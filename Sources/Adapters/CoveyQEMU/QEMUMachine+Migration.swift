@@ -27,7 +27,11 @@ extension QEMUMachine: MigratingVMM {
         return LiveTransfer(channels: channels) { [self] report in
             for (index, disk) in disks.enumerated() { try await mirror(disk, index) }
             try await mirrors.wait(for: "ready") { report(.disks(done: $0, total: $1)) }
-            try await copyMemory(report)
+            do { try await copyMemory(report) } catch let error as CoveyError where error.code == .failure {
+                // QEMU gives no reason if the flush before the last pass has failed.
+                try await DiskFlush(client: client).guestDisks()
+                throw error
+            }
             report(.stopped(at: client.stoppedAt ?? .now))
             // Cancelling a mirror that is ready completes it, and syncs its target.
             for index in disks.indices {

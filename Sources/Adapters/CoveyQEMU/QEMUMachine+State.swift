@@ -54,11 +54,12 @@ extension QEMUMachine: TemplateVMM {
         }
     }
 
-    /// Stops the CPUs, and writes the devices. Disks are given up, so that others can have them before this process has
-    /// ended; those of a machine that stood still already may be, and QEMU dies of a second time.
+    /// Stops the CPUs, flushes the disks, and writes the devices. Disks are given up, so that others can have them before
+    /// this process has ended; those of a machine that stood still already may be, and QEMU dies of a second time.
     private func stop() async throws -> [UInt8] {
         let runs = try await status() == "running"
         try await client.execute("stop")
+        try await DiskFlush(client: client).guestDisks()
         return try await client.devices(pool, givesUpDisks: runs)
     }
 

@@ -40,7 +40,7 @@ package protocol SavingVMM: PausableVMM {
     ///
     /// - Parameter limit: How long the writing may take.
     /// - Throws: ``ErrorCode/unsupported`` where a device cannot be saved, ``ErrorCode/exhausted`` where the file took
-    ///   less than it is, ``ErrorCode/deadline``.
+    ///   less than it is, ``ErrorCode/failure`` if the VMM reports that a disk cannot be flushed, ``ErrorCode/deadline``.
     func save(to file: SharedDescriptor, within limit: Duration) async throws
 }
 

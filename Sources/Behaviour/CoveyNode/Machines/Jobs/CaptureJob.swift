@@ -83,7 +83,7 @@ final class CaptureJob: MachineJob {
                 // A snapshot must survive a host reboot, so its memory goes to disk while the VM is paused.
                 let state = try await vm.pool.run { try saved.directory.begin() }
                 if try await layers.canBranch(machine) {
-                    // A VMM that is paused first has flushed its disks, and keeps them open.
+                    // A VMM that is paused first keeps its disks open. The save fails unless they are flushed.
                     try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
                     try await vmm.save(to: state, within: limit)
                     _ = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)

@@ -1,0 +1,109 @@
+import CoveyModel
+import CoveySystem
+import CoveyVMM
+import Glibc
+import Testing
+
+@testable import CoveyQEMU
+
+/// No guest has to boot: the tests write to the disks themselves.
+@Suite("Limits and flushes of real QEMUs' disks", .serialized, .timeLimit(.minutes(10)))
+struct QEMUDiskTests {
+    enum Copy: CaseIterable { case migration, replication }
+    enum Save: CaseIterable { case suspend, snapshot, fork, migration }
+
+    /// Launches QEMU with the throttle node that release 0.2.0 gave to a limited disk.
+    private func releasedDriver(_ run: MachineRun) throws -> QEMUDriver {
+        let script = """
+            #!/bin/bash
+            exec /usr/bin/qemu-system-x86_64 "${@/node-name=disk0,/node-name=disk0-image,}" \\
+            -object throttle-group,id=disk0-limit,x-bps-total=1,x-iops-total=2 \\
+            -blockdev driver=throttle,node-name=disk0,throttle-group=disk0-limit,file=disk0-image,discard=unmap
+            """
+        let path = "\(run.folder)/qemu"
+        try writeFileAtomically(path, Array(script.utf8), mode: 0o755)
+        return QEMUDriver(reactor: run.reactor, supervisor: run.supervisor, binary: path)
+    }
+
+    private func rates(_ vmm: QEMUMachine) async throws -> [Int64?] {
+        let device = try await vmm.client.list("query-block").first?["inserted"]
+        return [device?["bps"]?.whole, device?["iops"]?.whole]
+    }
+
+    /// At a byte a second, a copy that was limited would never end.
+    @Test(
+        "a disk's limit applies to the guest before and after a copy, and not to the copy", arguments: Copy.allCases,
+        [false, true])
+    func unlimitedCopy(_ copy: Copy, isReleased: Bool) async throws {
+        try await MachineRun.with("idle") { run in
+            let limit = TrafficLimit(bytesPerSecond: 1, operationsPerSecond: 2)
+            run.plan.diskLimit = isReleased ? nil : limit
+            let source = try await run.launch(generation: 1, on: isReleased ? releasedDriver(run) : nil)
+            let data = [UInt8](repeating: 7, count: 4 << 20)
+            let file = try openFile("\(run.folder)/disk1", .writeOnly)
+            try writeAll(file.raw, data)
+            switch copy {
+            case .migration:
+                run.plan.diskLimit = limit
+                let target = try await run.launch(generation: 2)
+                try await run.migrate(source, to: target)
+                #expect(try runTool(["cmp", "\(run.folder)/disk1", "\(run.folder)/disk2"]) == 0)
+                #expect(try await rates(target) == [1, 2])
+                try await source.abortSending()
+            case .replication:
+                var copied = 0
+                for capture in try await source.capture(["data"], in: run.folder, isIncremental: false) {
+                    try await capture.read(on: source.pool) { _, _, bytes in copied += bytes?.count ?? 0 }
+                }
+                #expect(copied == data.count)
+            }
+            #expect(try await rates(source) == [1, 2])
+            try await source.limit(disk: 0, to: nil)
+            #expect(try await rates(source) == [0, 0])
+        }
+    }
+
+    @Test("a VM whose disk cannot be flushed is not saved or migrated, and continues", arguments: Save.allCases)
+    func failedFlush(_ save: Save) async throws {
+        try await MachineRun.with("idle") { run in
+            let vmm = try await run.launch(generation: 1, format: .qcow2)
+            try await vmm.resume()
+            // The new cluster's table entry stays in QEMU's cache, and then lies beyond the limit on the file's size.
+            try await vmm.client.execute(
+                "human-monitor-command", ["command-line": #"qemu-io -d disk0-device "write -P 7 0 64k""#])
+            try limitFileSize(of: vmm, to: "131072")
+            let error = await expectError(.failure) { try await perform(save, of: vmm, run) }
+            #expect(error?.message.hasPrefix("the VM's disks cannot be flushed") == true, "\(error as Any)")
+            #expect(error?.remedy != nil)
+            if save == .migration { try await vmm.abortSending() } else { try await vmm.resume() }
+            #expect(try await vmm.status() == "running")
+
+            try limitFileSize(of: vmm, to: "unlimited")
+            try await perform(.suspend, of: vmm, run)
+            var written: [UInt8] = []
+            try await Qcow2Capture(path: "\(run.folder)/disk1", size: 64 << 20).read(on: vmm.pool) { _, _, bytes in
+                written += bytes ?? []
+            }
+            #expect(written == [UInt8](repeating: 7, count: 64 << 10))
+        }
+    }
+
+    /// As the VMM's own user, which needs no capability.
+    private func limitFileSize(of vmm: QEMUMachine, to bytes: String) throws {
+        let user = ["setpriv", "--reuid=\(MachineRun.user)", "--regid=\(MachineRun.user)", "--clear-groups"]
+        try #require(try runTool(user + ["prlimit", "--pid=\(vmm.handle.process.pid)", "--fsize=\(bytes):"]) == 0)
+    }
+
+    private func perform(_ save: Save, of vmm: QEMUMachine, _ run: MachineRun) async throws {
+        func file(_ name: String) throws -> SharedDescriptor {
+            SharedDescriptor(try openFile("\(run.folder)/\(name)", [.readWrite, .create, .truncate]))
+        }
+        let limit = Duration.seconds(120)
+        switch save {
+        case .suspend: try await vmm.save(to: file("state"), within: limit)
+        case .snapshot: _ = try await vmm.save(to: file("state"), devices: file("devices"), within: limit)
+        case .fork: _ = try await vmm.becomeTemplate(devices: file("devices"), within: limit) {}
+        case .migration: try await run.migrate(vmm, to: run.launch(generation: 2))
+        }
+    }
+}
