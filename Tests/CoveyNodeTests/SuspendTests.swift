@@ -136,6 +136,24 @@ import Testing
         }
     }
 
+    @Test("a paused VM that cannot be suspended stays paused, and can be resumed")
+    func failingPaused() async throws {
+        try await Rig.with { rig in
+            try rig.start()
+            let id = try await running(rig)
+            _ = try await rig.repositories.machines.updateSpec(id) { $0.wanted = .paused }
+            try await rig.wait(id, "paused") { $0?.status.phase == .paused }
+            rig.host.fail("save", times: 1, with: CoveyError(.failure, "cannot be flushed"))
+            #expect(try await rig.wait(suspend(rig, id)).status.error?.message == "cannot be flushed")
+            let seen = try await rig.wait(id, "no longer suspending") { $0?.spec.suspends == false }
+            #expect(seen?.spec.wanted == .paused && seen?.status.phase == .paused)
+            #expect(rig.host.processes["vm-\(id)-1"]?.cpusRun == false)
+            _ = try await rig.repositories.machines.updateSpec(id) { $0.wanted = .running }
+            try await rig.wait(id, "running") { $0?.status.phase == .running }
+            #expect(rig.host.guestIsHeld("vm-\(id)-1") == false)
+        }
+    }
+
     @Test("a machine whose memory cannot be written goes on also where the attempt has ended its guest's channel")
     func channelLost() async throws {
         try await Rig.with { rig in

@@ -39,7 +39,9 @@ struct SaveRollback {
         try await saved.remove()
         vm.run?.note(.suspendFailed(error))
         reconnect()
-        if machine.spec.wanted != .paused { try await resumeGuest() }
+        // The request to suspend has replaced the one to pause.
+        let wasPaused = machine.status.phase == .paused && machine.spec.suspends && machine.spec.hold == nil
+        if wasPaused || machine.spec.wanted == .paused { vm.run?.link.pause(true) } else { try await resumeGuest() }
         // During a host shutdown, the VM is stopped instead.
         if machine.spec.hold != nil { return }
         try await operations.refresh()
@@ -47,7 +49,9 @@ struct SaveRollback {
         let retry = operations.hasSuspend ? nil : vm.clock.now().advanced(by: Self.expiryRetry)
         try await vm.store.updateSpec { spec in
             if spec.endsSuspended, spec.onExpiry == .suspend { spec.expiresAt = spec.expiresAt ?? retry }
+            let wasSuspending = spec.suspends
             spec.cancelSuspend()
+            if wasPaused, wasSuspending, spec.wanted == .running { spec.wanted = .paused }
         }
     }
 

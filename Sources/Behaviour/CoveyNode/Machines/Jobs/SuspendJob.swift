@@ -24,8 +24,9 @@ struct SuspendJob: MachineJob, ReconcileHook {
         launch(in: run) { [vm, saved, session = run.session] in
             let at = vm.clock.now()
             let file = try await vm.pool.run { try saved.directory.begin() }
-            // Unfrozen processes would briefly see the old time after the restore.
-            if let session, session.hello.abilities.contains(.hold) {
+            // Unfrozen processes would briefly see the old time after the restore. A paused guest would get the request
+            // only when it is resumed.
+            if let session, !run.state.isPaused, session.hello.abilities.contains(.hold) {
                 do { try await session.freeze(within: .seconds(5)) } catch let error as CoveyError {
                     vm.logger.info("cannot freeze the guest's processes", metadata: ["error": "\(error)"])
                 }
