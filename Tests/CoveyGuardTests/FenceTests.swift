@@ -18,6 +18,9 @@ import Testing
             try await client.fence(.shorten(until: bootTime() + .milliseconds(300)))
             _ = try await client.waitForExit("ha")
             #expect(try await client.processes().first { $0.name == "kept" }?.end == nil)
+            try await client.kill("kept")
+            try await fixture.killGuard()
+            #expect(try await client.processes().filter(\.isFenced).map(\.name) == ["ha"])
             await #expect(throws: CoveyError.self) { try await client.spawn(try fixture.sleeper("later")) }
         }
     }

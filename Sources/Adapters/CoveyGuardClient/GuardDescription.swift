@@ -48,5 +48,6 @@ extension SupervisedProcess {
         self.init(
             name: process.name,
             identity: ProcessIdentity(pid: process.pid, startTime: process.startTime, bootID: process.bootID), end: end)
+        isFenced = process.isFenced
     }
 }

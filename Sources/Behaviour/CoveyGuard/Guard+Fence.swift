@@ -43,6 +43,7 @@ extension Guard {
         for name in fence.covered where fence.forbids(name, at: now) {
             guard let process = live[name] else { continue }
             note("fencing process \(name): this node has lost contact with its cluster")
+            table.fenced(name)
             do {
                 try process.descriptor.send(SIGKILL)
                 try groups.kill(name)

@@ -123,6 +123,7 @@ extension ProcessRecord {
         self.init(name: process.name, mark: try fields.text(20) ?? "", bootID: process.bootID)
         pid = process.pid
         startTime = process.startTime
+        isFenced = process.isFenced
         if let end = process.end {
             phase = .ended(end)
         } else {

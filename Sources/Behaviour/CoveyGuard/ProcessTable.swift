@@ -55,6 +55,8 @@ package struct ProcessRecord: Hashable, Sendable {
     package var phase = Phase.starting
     /// Its console and error log.
     package var outlets: [Outlet] = []
+    /// Whether it was killed because the fence deadline had passed.
+    package var isFenced = false
 
     /// Makes the record of a process that is about to start.
     package init(name: String, mark: String, bootID: String, outlets: [Outlet] = []) {
@@ -68,6 +70,7 @@ package struct ProcessRecord: Hashable, Sendable {
     package var process: GuardedProcess {
         var process = GuardedProcess(name: name, pid: pid, startTime: startTime, bootID: bootID)
         if case .ended(let end) = phase { process.end = end }
+        process.isFenced = isFenced
         return process
     }
 
@@ -127,6 +130,9 @@ package struct ProcessTable: Hashable, Sendable {
         records[name]?.startTime = startTime
         records[name]?.phase = .running
     }
+
+    /// The process is being killed because the fence deadline has passed.
+    package mutating func fenced(_ name: String) { records[name]?.isFenced = true }
 
     /// The process has ended. The first end counts.
     package mutating func ended(_ name: String, _ end: GuardedEnd) {

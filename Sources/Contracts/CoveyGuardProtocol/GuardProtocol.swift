@@ -60,6 +60,8 @@ package struct GuardedProcess: Hashable, Sendable {
     package var bootID: String
     /// Nil while it runs.
     package var end: GuardedEnd?
+    /// Whether the guard has killed it because the fence deadline had passed.
+    package var isFenced = false
 
     /// Makes a process.
     package init(name: String, pid: Int32, startTime: UInt64, bootID: String, end: GuardedEnd? = nil) {

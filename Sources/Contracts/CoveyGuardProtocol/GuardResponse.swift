@@ -105,6 +105,7 @@ extension GuardedProcess {
         writer.put(2, pid)
         writer.put(3, startTime)
         writer.put(4, bootID)
+        if isFenced { writer.put(7, UInt8(1)) }
         guard let code = end?.code else { return }
         writer.put(5, code.kind)
         writer.put(6, code.value)
@@ -117,6 +118,7 @@ extension GuardedProcess {
             pid: try fields.required(try fields.integer(2), "a pid"),
             startTime: try fields.required(try fields.integer(3), "a start time"),
             bootID: try fields.required(try fields.text(4), "a boot id"))
+        isFenced = try fields.integer(7, UInt8.self) == 1
         if let kind: UInt8 = try fields.integer(5) {
             end = GuardedEnd(kind: kind, value: try fields.integer(6) ?? 0)
         }

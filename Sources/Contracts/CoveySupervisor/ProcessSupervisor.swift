@@ -133,6 +133,8 @@ package struct SupervisedProcess: Hashable, Sendable {
     package var identity: ProcessIdentity
     /// Nil while it runs.
     package var end: End?
+    /// Whether the supervisor has killed it because its node's fence deadline had passed.
+    package var isFenced = false
 
     /// Its end.
     package enum End: Hashable, Sendable {

@@ -67,7 +67,8 @@ extension MachineWorker {
             volumes: host.volumes, layers: layers)
         let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + extraHooks)
 
-        let cleanup = RunCleanup(vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels)
+        let cleanup = RunCleanup(
+            vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels, supervisor: host.supervisor)
         let runner = RunSupervisor(
             vm, hooks: hooks, cleanup: cleanup, channels: channels, guests: host.guests, supervisor: host.supervisor,
             operations: operations,

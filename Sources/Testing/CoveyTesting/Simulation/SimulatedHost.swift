@@ -15,6 +15,8 @@ package final class SimulatedHost: Sendable {
         package var cpusRun = false
         /// Its end; nil while it lives.
         package var exit: ProcessExit?
+        /// Whether the guard has killed it at the fence deadline.
+        package var isFenced = false
         /// Whether it answers nobody.
         package var frozen = false
         /// What disks have grown to, by their places.
@@ -167,6 +169,12 @@ package final class SimulatedHost: Sendable {
         }
     }
 
+    /// Kills a process, as the guard does at the fence deadline.
+    package func fence(_ name: String) {
+        change { $0.processes[name]?.isFenced = true }
+        terminate(name)
+    }
+
     /// Freezes a process, as SIGSTOP would.
     package func freeze(_ name: String, _ frozen: Bool = true) {
         change { $0.processes[name]?.frozen = frozen }
@@ -262,8 +270,10 @@ extension SimulatedHost: ProcessSupervisor {
     package func processes() async throws -> [SupervisedProcess] {
         state.withLock { state in
             state.processes.map { name, process in
-                SupervisedProcess(
+                var listed = SupervisedProcess(
                     name: name, identity: process.identity, end: process.exit.map { .known($0) })
+                listed.isFenced = process.isFenced
+                return listed
             }.sorted { $0.name < $1.name }
         }
     }

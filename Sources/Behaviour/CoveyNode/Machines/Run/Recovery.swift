@@ -143,9 +143,9 @@ struct Recovery {
 
     /// Ends a run whose VMM exited while no daemon was attached.
     private func finishLost(_ machine: VirtualMachine, _ processName: String) async throws {
-        let processes = try await supervisor.processes()
+        let process = try await supervisor.processes().first { $0.name == processName }
         let exit: ProcessExit? =
-            switch processes.first(where: { $0.name == processName })?.end {
+            switch process?.end {
             case .known(let known): known
             case .unknown, nil: nil
             }
@@ -159,7 +159,8 @@ struct Recovery {
             status.endedAt = now
             status.pid = nil
             if end == .vmmDied {
-                status.lastError = CoveyError(.failure, "the VMM \(exit.summary) while no daemon was attached")
+                let died = CoveyError(.failure, "the VMM \(exit.summary) while no daemon was attached")
+                status.lastError = process?.isFenced == true ? .fenced : died
             }
         }
         try await cleanup.cleanUp(machine.status.runGeneration)

@@ -17,6 +17,8 @@ final class RunCleanup {
         let code: Int32?
         /// Why the guest refused to start the workload.
         let setupError: CoveyError?
+        /// Whether the guard has killed the VMM at the fence deadline.
+        var isFenced = false
     }
 
     /// How long a killed VMM may take to exit.
@@ -27,24 +29,30 @@ final class RunCleanup {
     private let drivers: Drivers
     private let disks: any MachineDiskStore
     private let channels: ExecChannels
+    private let supervisor: any ProcessSupervisor
     /// A run whose end is not stored yet.
     private(set) var unrecorded: EndedRun?
 
-    init(_ vm: MachineContext, hooks: Hooks, drivers: Drivers, disks: any MachineDiskStore, channels: ExecChannels) {
+    init(
+        _ vm: MachineContext, hooks: Hooks, drivers: Drivers, disks: any MachineDiskStore, channels: ExecChannels,
+        supervisor: any ProcessSupervisor
+    ) {
         self.vm = vm
         self.hooks = hooks
         self.drivers = drivers
         self.disks = disks
         self.channels = channels
+        self.supervisor = supervisor
     }
 
     /// Handles the exit of the current run's VMM.
     func finish(_ run: ActiveRun, _ exit: ProcessExit?) async throws {
         await drainOutput(run)
         let state = run.state
-        let ended = EndedRun(
+        var ended = EndedRun(
             generation: run.generation, end: state.end(exit), exit: exit, code: state.exitCode,
             setupError: state.setupError)
+        if ended.end == .vmmDied { ended.isFenced = await isFenced(run.vmm.handle.processName) }
         unrecorded = ended
         await vm.slot.release()
         try await finish(ended)
@@ -115,6 +123,14 @@ final class RunCleanup {
         return MachineHandle(derivedFor: vm.id, generation, on: vm.node, driver: drivers.all.first?.name ?? .qemu)
     }
 
+    /// Only the wording of the end depends on it, so a guard that does not respond counts as a no.
+    private func isFenced(_ name: String) async -> Bool {
+        let processes = try? await withDeadline(.seconds(5), "listing the guard's processes") { [supervisor] in
+            try await supervisor.processes()
+        }
+        return processes?.first { $0.name == name }?.isFenced ?? false
+    }
+
     private func drainOutput(_ run: ActiveRun) async {
         // A save stops reading from the session.
         run.session?.listen(true)
@@ -146,6 +162,7 @@ final class RunCleanup {
                 status.lastError = CoveyError(
                     .failure, "the guest reset unexpectedly: a kernel panic or a hard reset",
                     remedy: "check the console log: covey logs --console")
+            case .vmmDied where ended.isFenced: status.lastError = .fenced
             case .vmmDied: status.lastError = CoveyError(.failure, "the VMM \(ended.exit.summary)")
             case .unhealthy:
                 let reason = status.conditions.first { $0.type == "Healthy" && $0.state == .no }?.message
@@ -171,6 +188,15 @@ extension MachineHandle {
             memory: ByteCount(0), kernel: "", initramfs: "", disks: [], runFolder: layout.runFolder(id, generation),
             memoryFile: layout.memoryFile(id, generation), consoleLog: layout.console(id), user: 0)
         self.init(plan: plan, driver: driver, process: ProcessIdentity(pid: 0, startTime: 0, bootID: ""))
+    }
+}
+
+extension CoveyError {
+    /// Why the guard has killed a VMM.
+    static var fenced: CoveyError {
+        CoveyError(
+            .failure, "it was fenced: the guard killed it because its node had lost contact with the cluster",
+            remedy: "check the node's daemon and its connection to the voters: covey cluster status")
     }
 }
 
