@@ -73,6 +73,27 @@ struct NodesTests {
         #expect(refused?.code == .conflict)
     }
 
+    @Test("when all presences are ended, a dead node is absent at once, and a live one shows itself again")
+    func endedPresences() async throws {
+        let fixture = try await Fixture()
+        let clock = ManualClock()
+        let nodes = fixture.repositories.nodes
+        let dead = try await fixture.store.grantLease(seconds: 3600)
+        _ = try await fixture.store.transact(Transaction(success: [.put("presence/\(node(2))", [], lease: dead.id)]))
+        try await nodes.claim("a", for: node(1))
+        let sign = Task { try await nodes.stayPresent(node(1), as: "a", clock: StoreClock(clock)) }
+        let interval = Duration.seconds(Nodes.presence) / 3
+        await clock.waitForSleeper(until: interval)
+        #expect(try await nodes.present() == [node(1), node(2)])
+        try await fixture.store.endPresences()
+        #expect(try await nodes.present().isEmpty)
+        clock.advance(by: interval)
+        await clock.waitForSleeper(until: interval * 2)
+        #expect(try await nodes.present() == [node(1)])
+        sign.cancel()
+        _ = await sign.result
+    }
+
     @Test("a member that was removed while it was cut off is not present, and its daemon does not fail")
     func removedMember() async throws {
         let (nodes, clock) = (try await Fixture().repositories.nodes, ManualClock())

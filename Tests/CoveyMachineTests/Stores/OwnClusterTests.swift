@@ -5,6 +5,8 @@ import Testing
 
 @Suite("Three daemons whose own members are one etcd", .tags(.machine), .serialized)
 struct OwnClusterTests {
+    private struct NodeList: Decodable { let items: [Node] }
+
     private func members(_ host: TestHost) throws -> [HostProcess] {
         let instance = try host.instance() ?? "-"
         return try HostProcess.all().filter { $0.program == "etcd" && $0.groups.contains("/covey-\(instance)/") }
@@ -109,6 +111,8 @@ struct OwnClusterTests {
         #expect(recovered.code == 0, "\(recovered)")
         #expect(try members(hosts[2]).first?.pid != last.pid)
         try await hosts[2].start()
+        let nodes = try await hosts[2].succeed("node", "ls", "-o", "json").decoded(as: NodeList.self).items
+        #expect(nodes.count == 3 && nodes.count(where: \.isReady) == 1, "\(nodes)")
         #expect(try await hosts[2].succeed("volume", "ls", "-q").lines == ["one"])
         // Those of before are not let in, say so, and join as new ones.
         try await hosts[1].start()

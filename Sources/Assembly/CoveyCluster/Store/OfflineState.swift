@@ -277,6 +277,8 @@ package struct OfflineState: Sendable {
             try await StoreFilling(store).publish(
                 incarnation, of: taken.header, replacing: old.incarnation, isOutdated: snapshot != nil)
             try await Self.raiseEpochs(in: store)
+            // A recovered etcd renews all its leases, also those of dead nodes.
+            try await store.endPresences()
             try faults.reach("recovery.published")
             try StoreRecord(store: StoreRecord.own, incarnation: incarnation).save(folder)
         }

@@ -14,4 +14,11 @@ extension Store {
             do { return try NodeRecord.format.decode(entry.value).name } catch { return KeySpace.last(entry.key) }
         }
     }
+
+    /// Ends the presence of all nodes. A daemon that still runs finds its lease gone, and shows itself again.
+    package func endPresences() async throws {
+        for case let lease? in try await list(KeySpace.presences).entries.map(\.lease) {
+            do { try await revokeLease(lease) } catch let error as CoveyError where error.code == .notFound { continue }
+        }
+    }
 }
