@@ -126,7 +126,7 @@ let adapters: [Target] = [
         [
             "CoveyStore", "CoveySupervisor", "CoveyModel", "CoveySystem", grpcCore, grpcPosix, grpcProtobuf, protobuf,
             nioCore,
-            nioHTTP2, nioHPACK, crypto, x509, asn1, "CoveyPKI", "CoveyRPC",
+            nioHTTP2, nioHPACK, nioSSL, crypto, x509, asn1, "CoveyPKI", "CoveyRPC",
         ]),
     module("CoveyQEMU", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyFirecracker", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),

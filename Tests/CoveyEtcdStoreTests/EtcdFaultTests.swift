@@ -210,6 +210,11 @@ struct EtcdFaultTests {
             let one = store.health.trouble?.error
             #expect(one?.message.contains("2 of 3 members are healthy") == true, "\(String(describing: one))")
             #expect(one?.message.contains("\(cluster.members[1].endpoint)") == true && one?.remedy != nil)
+            try await eventually {
+                await store.health.look()
+                return store.health.members[1].trouble?.message
+                    == "the etcd at \(cluster.members[1].endpoint) cannot be reached: connection refused"
+            }
             try await cluster.members[2].kill()
             try await eventually {
                 await store.health.look()

@@ -119,7 +119,7 @@ extension EtcdFailure {
         case let failure as EtcdFailure: self = failure
         case let error as RPCError:
             status = EtcdStatus(rawValue: error.code.rawValue) ?? .unknown
-            text = error.cause.map { "\(error.message) (\($0))" } ?? error.message
+            text = TransportFailure.reason(for: error, status: status, sent: sent)
         case let error as CoveyError where error.code == .deadline:
             status = .deadlineExceeded
             text = error.message
@@ -128,7 +128,7 @@ extension EtcdFailure {
             text = "the call was cancelled"
         case _:
             status = .unknown
-            text = String(describing: error)
+            text = TransportFailure.reason(for: error) ?? "the connection failed"
         }
     }
 }
