@@ -33,6 +33,22 @@ func vm(_ number: Int, cpus: Int = 1, gibibytes: Int64 = 1, _ change: (inout Pla
         }
     }
 
+    @Test("a preferred node is chosen unless it is unfit, or a strategy or a group rule says otherwise")
+    func preference() {
+        func choice(_ first: ClusterView.Member, _ machine: Reservation) -> NodeID? {
+            Scheduler(ClusterView(members: [first, member(2)])).choose(for: Demand(machine), preferring: nodeID(1))
+        }
+        let busy = member(1, [vm(1, gibibytes: 5) { $0.spread = [GroupRule("web")] }])
+        var cordoned = member(1)
+        cordoned.node.spec.cordoned = true
+        #expect(choice(busy, vm(2)) == nodeID(1))
+        #expect(choice(cordoned, vm(2)) == nodeID(2))
+        #expect(choice(busy, vm(2, gibibytes: 4)) == nodeID(2))
+        #expect(choice(busy, vm(2) { $0.strategy = .mostAvailable }) == nodeID(2))
+        #expect(choice(busy, vm(2) { $0.spread = [GroupRule("web")] }) == nodeID(2))
+        #expect(choice(busy, vm(2, gibibytes: 9)) == nil)
+    }
+
     private func spot(_ number: Int, cpus: Int = 1, gibibytes: Int64 = 1, priority: Int = 0) -> Reservation {
         vm(number, cpus: cpus, gibibytes: gibibytes) { ($0.preemptible, $0.priority) = (true, priority) }
     }

@@ -52,6 +52,24 @@ package struct Scheduler: Sendable {
         return .preempt(table.ids[plan.node], victims: plan.victims)
     }
 
+    /// The node for a VM that has a preference; nil if it fits nowhere. Nothing is assumed.
+    ///
+    /// The preference yields to the VM's own strategy, and to a node that breaks fewer of its group rules.
+    package func choose(for demand: Demand, preferring preferred: NodeID) -> NodeID? {
+        var trial = self
+        let rules = groups.rules(for: demand)
+        let own = trial.candidates(for: demand).filter { table.ids[$0] == preferred }
+        switch trial.schedule(demand) {
+        case .wait: return nil
+        case .preempt(let node, _): return node
+        case .place(let node):
+            guard demand.reservation.placement?.strategy == nil, let fitting = best(of: own, for: demand, rules),
+                let chosen = table.index[node], rules.penalty(on: fitting) <= rules.penalty(on: chosen)
+            else { return node }
+            return preferred
+        }
+    }
+
     /// Each node's verdict on a VM. Nothing is assumed.
     package func explain(_ demand: Demand) -> [NodeVerdict] {
         var trial = self

@@ -26,7 +26,7 @@ package struct DockerServer: Sendable {
 
     let api: any InProcessAPI
     let settings: DockerSettings
-    /// In a cluster, the node that containers are placed on.
+    /// In a cluster, this node's name; otherwise nil.
     let node: String?
     let execs = ExecTable()
     let terminals = Terminals()
@@ -68,7 +68,7 @@ package struct DockerServer: Sendable {
             group.addTask {
                 try await HTTPListener.serve(socket: guests.socket, group: nil) { try await respond($0, as: .guest) }
             }
-            group.addTask { await guests.run(try await ownClient()) }
+            group.addTask { await guests.run(try await ownClient(), isCluster: node != nil) }
         }
     }
 

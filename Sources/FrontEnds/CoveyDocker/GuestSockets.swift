@@ -14,23 +14,17 @@ final class GuestSockets: Sendable {
 
     init(socket: String, logger: Logger) { (self.socket, self.logger) = (socket, logger) }
 
-    /// Serves a container's socket until the container is deleted.
+    /// Serves a container's socket until the container is deleted, or runs on another node.
     func serve(_ id: MachineID) {
         wanted.use { _ = $0.insert(id) }
         changes.notify()
     }
 
     /// Runs until it is cancelled.
-    func run(_ client: CoveyClient) async {
+    func run(_ client: CoveyClient, isCluster: Bool) async {
         let (updates, served) = (changes.subscribe(), Guarded(Set<MachineID>()))
-        await retrying {
-            let node = try await client.nodes.local().metadata.id
-            for machine in try await client.machines.list(labels: [dockerLabel: ""])
-            where machine.spec.runtime?.dockerSocket != nil && machine.status.node ?? node == node {
-                serve(machine.metadata.id)
-            }
-        }
         await withDiscardingTaskGroup { group in
+            group.addTask { await self.retrying { try await self.find(client, keepsWatching: isCluster) } }
             for await _ in updates {
                 for id in wanted.use({ exchange(&$0, with: []) }) where served.use({ $0.insert(id).inserted }) {
                     group.addTask {
@@ -42,11 +36,30 @@ final class GuestSockets: Sendable {
         }
     }
 
-    /// Returns when the container is gone, and throws when its run ends.
+    /// Serves the containers that are on this node, and optionally those that arrive later.
+    private func find(_ client: CoveyClient, keepsWatching: Bool) async throws {
+        let node = try await client.nodes.local().metadata.id
+        @Sendable func consider(_ machine: VirtualMachine) {
+            guard machine.metadata.isDockers, machine.spec.runtime?.dockerSocket != nil else { return }
+            if machine.status.node ?? node == node { serve(machine.metadata.id) }
+        }
+        guard keepsWatching else {
+            for machine in try await client.machines.list(labels: [dockerLabel: ""]) { consider(machine) }
+            return
+        }
+        try await client.machines.watch { event -> Void? in
+            if case .changed(let machine) = event { consider(machine) }
+            return nil
+        }
+    }
+
+    /// Returns when the container is gone or runs on another node, and throws when its run ends.
     private func relay(_ id: MachineID, _ client: CoveyClient) async throws {
         guard
-            let path = try await client.machines.watchUntil(id, until: { $0.status.phase == .running && $0.isReady })?
-                .spec.runtime?.dockerSocket
+            let machine = try await client.machines.watchUntil(
+                id, until: { $0.status.phase == .running && $0.isReady }),
+            let path = machine.spec.runtime?.dockerSocket,
+            try await client.nodes.local().metadata.id == machine.status.node
         else { return }
         let reactor = try Reactor()
         defer { reactor.shutdown() }

@@ -15,6 +15,7 @@ struct ClusterTests {
             let far = try await spread(cluster)
             try await network(cluster, far)
             try await ClusterPortSteps(cluster: cluster).run()
+            try await ContainerSteps(cluster: cluster).run()
             try await forward(through: cluster.a, to: far)
             try await replicate(cluster, far)
             try await limit(cluster, far)

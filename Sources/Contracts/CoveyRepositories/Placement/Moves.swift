@@ -14,7 +14,7 @@ package struct Moves: Sendable {
     ) async throws -> (demand: Demand, view: ClusterView) {
         var (unbound, view) = (machine, view)
         (unbound.status.node, unbound.spec.volumes) = (nil, [])
-        if target != nil || machine.spec.placement?.node == nil { unbound.spec.placement?.nodeID = nil }
+        if target != nil || !machine.isPinned { unbound.spec.placement?.nodeID = nil }
         for index in view.members.indices {
             view.members[index].reservations.removeAll { $0.machine == machine.metadata.id }
         }

@@ -20,7 +20,6 @@ struct ContainerCreation {
         try call.checkPlatform(image.spec.architecture)
         var request = try ContainerRequest(body, image: image, settings: call.server.settings)
         request.vm.name = call["name"].map { String($0.trimmingPrefix("/")) }
-        request.vm.placement.node = call.server.node
         if let wanted = request.vm.networks { request.vm.networks = try await call.resolve(wanted) }
         for link in Set(request.links).sorted() { try await add(link: link, to: &request.vm) }
         try await checkName(request.vm.name)
@@ -29,14 +28,25 @@ struct ContainerCreation {
         let id = created.subject.metadata.id
         if request.vm.runtime?.dockerSocket != nil { call.server.guests.serve(id) }
         do {
-            _ = try await withDeadline(.seconds(120), "creating the container") { [client] in
+            let machine = try await withDeadline(.seconds(120), "creating the container") { [client] in
                 try await client.operations.complete(created)
             }
+            if let warning = try await warning(aboutPortsOf: machine) { request.warnings.append(warning) }
         } catch {
             try await call.delete(created.subject, force: true, volumes: true)
             throw error
         }
         try await call.reply(fields: ["Id": id.docker, "Warnings": request.warnings], status: .created)
+    }
+
+    /// Clients look for published ports on the host of their socket.
+    private func warning(aboutPortsOf machine: VirtualMachine) async throws -> String? {
+        guard let asked = call.server.node, !machine.spec.declaredPorts.isEmpty, let id = machine.status.node,
+            let node = try await call.server.ownClient().nodes.list().first(where: { $0.metadata.id == id }),
+            node.metadata.name != asked
+        else { return nil }
+        return
+            "the container is on node \(node.metadata.name), so its ports are published there, and not on node \(asked)"
     }
 
     /// Clients recognize a taken name by this text.
@@ -67,10 +77,13 @@ struct ContainerCreation {
         guard !names.isEmpty || !request.directories.isEmpty else { return }
         // A request that would be refused must leave nothing behind.
         var trial = request.vm
-        trial.volumes.removeAll(where: \.readOnly)
-        _ = try await client.machines.create(trial, steps: RunSteps(createsVolumes: true), dryRun: true)
-        for name in names {
-            _ = try await call.provideVolume(name, labels: request.volumeLabels[name] ?? [dockerLabel: ""])
+        var missing: [String] = []
+        for name in names where try await ifFound({ try await call.volume(name) }) == nil { missing.append(name) }
+        trial.volumes.removeAll { $0.readOnly && ($0.volume.isEmpty || missing.contains($0.volume)) }
+        let planned = try await client.machines.create(trial, steps: RunSteps(createsVolumes: true), dryRun: true)
+        let node = planned.subject.spec.placement?.nodeID?.description
+        for name in missing {
+            _ = try await call.provideVolume(name, labels: request.volumeLabels[name] ?? [dockerLabel: ""], on: node)
         }
         guard case .local(let uid, let gid, let groups) = call.caller else { return }
         try await Self.pool.run { @Sendable [directories = request.directories] in

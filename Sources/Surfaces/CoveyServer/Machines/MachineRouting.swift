@@ -10,7 +10,7 @@ struct MachineRouting: Sendable {
 
     private let context: ServiceContext
     /// The only node that may get the VM; nil if any node of the cluster may.
-    let target: NodeID?
+    private(set) var target: NodeID?
     /// This node, if the scheduler has nothing to decide; otherwise nil.
     let boundAtOnce: NodeID?
     let isCluster: Bool
@@ -33,6 +33,18 @@ struct MachineRouting: Sendable {
         let isUnconstrained = !isCluster && placement.unlessDefault == placement.inherited
         let spec = isUnconstrained ? try await ifFound { try await nodes.get(local).spec } ?? NodeSpec() : nil
         boundAtOnce = spec == NodeSpec() ? local : nil
+    }
+
+    /// Chooses the target where the scheduler would not know enough: a container prefers this node, and volumes that a
+    /// VM claims at its start are not yet in its demand. Such a target does not keep the VM from moving later.
+    mutating func narrow(for spec: MachineSpec, labels: [String: String], in tenant: Tenant) async throws {
+        guard target == nil else { return }
+        let choice = NodeChoice(context: context, tenant: tenant)
+        if labels[VirtualMachine.containerLabel] != nil {
+            target = try await choice.node(for: spec)
+        } else if spec.claimsAtStart {
+            target = try await choice.nodeOfVolumes(of: spec)
+        }
     }
 
     /// Stores the target in the spec of a VM that will be queued.

@@ -36,11 +36,13 @@ struct RunPreparation: Sendable {
         trial.dryRun = true
         trial.volumes.removeAll { missing.contains($0.volume) }
         let pulls = try await steps.pulls ? isInRegistryOnly(request.image) : false
+        var host = context.settings.node
         if request.dryRun {
             request = trial
         } else if pulls || !missing.isEmpty {
             // A request that would be refused must leave nothing behind.
-            _ = try await VirtualMachineService(context: context).create(request: trial, context: call)
+            let planned = try await VirtualMachineService(context: context).create(request: trial, context: call)
+            if !missing.isEmpty { host = try await node(for: missing, of: VirtualMachine(planned.virtualMachine)) }
             if pulls { try await pull(request.image) }
         }
         if let command = steps.command {
@@ -53,8 +55,7 @@ struct RunPreparation: Sendable {
         for name in missing where !request.dryRun {
             let isAnonymous = request.volumes.contains { $0.volume == name && $0.anonymous }
             try await provideVolume(
-                name, labels: isAnonymous ? [Volume.anonymousLabel: ""] : [:],
-                on: MachineRequest(request).placement.node)
+                name, labels: isAnonymous ? [Volume.anonymousLabel: ""] : [:], on: host)
         }
         return request
     }
@@ -75,6 +76,18 @@ struct RunPreparation: Sendable {
             missing.append(name)
         }
         return missing
+    }
+
+    /// Where a planned VM's missing volumes are created, and so where it will run.
+    private func node(for missing: [String], of planned: VirtualMachine) async throws -> NodeID {
+        if let node = planned.status.node { return node }
+        if planned.isPinned || !planned.spec.shares.isEmpty, let node = planned.spec.placement?.nodeID { return node }
+        for name in missing {
+            let begun = try await ifFound { try await context.repositories.volumes.get(tenant, name) }
+            if let node = begun?.status.node { return node }
+        }
+        if let node = planned.spec.placement?.nodeID { return node }
+        return try await NodeChoice(context: context, tenant: tenant).node(for: planned.spec) ?? context.settings.node
     }
 
     private func isInRegistryOnly(_ name: String) async throws -> Bool {
@@ -107,7 +120,7 @@ struct RunPreparation: Sendable {
     }
 
     /// An existing volume is only awaited: it may be named by its id, which a new volume of that name would shadow.
-    private func provideVolume(_ name: String, labels: [String: String], on node: String?) async throws {
+    private func provideVolume(_ name: String, labels: [String: String], on node: NodeID) async throws {
         let repositories = context.repositories
         guard let volume = try await ifFound({ try await repositories.volumes.get(tenant, name) }) else {
             return try await finish(createVolume(name, labels: labels, on: node))
@@ -117,22 +130,18 @@ struct RunPreparation: Sendable {
         }
     }
 
-    private func createVolume(_ name: String, labels: [String: String], on node: String?) async throws -> Operation {
+    private func createVolume(_ name: String, labels: [String: String], on node: NodeID) async throws -> Operation {
         let request = Covey_V1_CreateVolumeRequest.with { ($0.tenant, $0.name) = ("\(tenant)", name) }
         return try await perform(Covey_V1_Volumes.Method.Create.descriptor, request) {
-            var host = context.settings.node
-            if let node {
-                host = try await context.repositories.nodes.get(named: node).metadata.id
-                guard try await context.repositories.nodes.present().union([context.settings.node]).contains(host)
-                else {
-                    throw CoveyError(
-                        .unavailable, "volume \(name) cannot be created: node \(node) is down",
-                        remedy: "start that node's daemon, or use another --node")
-                }
+            guard try await context.silent(among: [node]).isEmpty else {
+                let host = try await context.repositories.nodes.name(of: node)
+                throw CoveyError(
+                    .unavailable, "volume \(name) cannot be created: node \(host) is down",
+                    remedy: "start that node's daemon, or use another --node")
             }
             return try await context.repositories.volumes.create(
                 tenant, name: name, labels: labels, spec: VolumeSpec(size: RunSteps.volumeSize, format: .ext4),
-                node: host,
+                node: node,
                 requestID: context.requestID("")
             ).operation
         }

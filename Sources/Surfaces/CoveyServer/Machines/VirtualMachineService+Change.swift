@@ -40,11 +40,11 @@ extension VirtualMachineService {
         let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {
-            MachineChangePlan(from: old, to: new, image: image, live: live)
+            MachineChangePlan(from: old.withoutImpliedNode, to: new.withoutImpliedNode, image: image, live: live)
         }
         if request.dryRun {
             // What the store would refuse, too, is said field by field.
-            var wanted = machine
+            var wanted = machine.withoutImpliedNode
             try wish.apply(to: &wanted, image: image, volumes: Volumes.limit)
             let planned = plan(machine, wanted)
             if planned.refusal != nil { return mutation(wanted, planned) }
@@ -58,6 +58,7 @@ extension VirtualMachineService {
                     .conflict, "vm \(current.metadata.name) is being deleted",
                     resource: ResourceReference("vm", current.metadata.name))
             }
+            if !wish.life.availability.isEmpty { current = current.withoutImpliedNode }
             let old = current
             try wish.apply(to: &current, image: image, volumes: Volumes.limit)
             try validation.check(labels: current.metadata.labels)

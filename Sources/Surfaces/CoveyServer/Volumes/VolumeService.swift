@@ -34,10 +34,13 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             )
             if node != context.settings.node { throw OnOtherNode(node, refusal: refusal) }
         }
+        let tenant = try Tenant(named: request.tenant)
+        let choice = NodeChoice(context: context, tenant: tenant)
+        let node = request.hasNode ? context.settings.node : try await choice.nodeForVolume()
         let made = try await context.repositories.volumes.create(
-            try Tenant(named: request.tenant), name: request.name, labels: request.labels,
+            tenant, name: request.name, labels: request.labels,
             spec: VolumeSpec(size: size, format: try VolumeFormat.optional(request.format, "format") ?? .ext4),
-            node: context.settings.node, requestID: context.requestID(request.requestID))
+            node: node, requestID: context.requestID(request.requestID))
         return mutation(made.volume, made.operation)
     }
 

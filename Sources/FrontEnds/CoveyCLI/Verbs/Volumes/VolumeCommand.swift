@@ -59,7 +59,7 @@ struct VolumeCreateCommand: ClientVerb {
     @Flag(help: "Do not create a file system.")
     var raw = false
 
-    @Option(help: "Create it on this node instead of the one that is called.")
+    @Option(help: "Create it on this node. Default: the one that is called, unless that takes no new VMs.")
     var node: String?
 
     @Option(name: [.long, .customShort("l")], help: "Set a label, as KEY=VALUE. Repeatable.")
