@@ -35,18 +35,20 @@ final class SimulatedEtcd: Sendable {
         clock.advance(by: duration)
     }
 
-    /// Replaces the store as `covey cluster restore` does.
-    func restore(_ file: String) async throws {
-        let (bytes, replaced) = (try readFile(file, limit: 1 << 30), try await store.incarnation())
-        var (summary, decoder) = (BackupSummary(), BackupDecoder())
+    /// Replaces the records as `covey cluster restore` does.
+    func restore(_ file: String, on node: NodeID) async throws {
+        let bytes = try readFile(file, limit: 1 << 30)
+        var summary = BackupSummary()
         try summary.take(bytes)
         guard let header = summary.header else { throw CoveyError(.corrupt, "the backup has no header") }
-        close()
-        let filling = StoreFilling(store)
-        try await filling.begin("a restore")
-        try await filling.write(try decoder.take(bytes))
-        try await filling.publish("\(UUID())", of: header, replacing: replaced)
-        try await open(store).nodes.raiseEpochs()
+        let replaced = try await store.incarnation()
+        let restore = try await StoreRestore(of: summary, into: store, by: node)
+        var decoder = BackupDecoder()
+        try await restore.begin()
+        try await restore.write(try decoder.take(bytes))
+        try await StoreRestore.publish(
+            store, as: "\(UUID())", of: header, replacing: replaced, ids: IdentifierSource(time: { self.now }),
+            now: { self.now })
     }
 
     func close() { current.withLock { $0.take()?.expiry.cancel() } }

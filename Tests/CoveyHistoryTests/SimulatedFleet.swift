@@ -224,7 +224,7 @@ final class SimulatedFleet: Fleet {
 
     func restore(_ file: String, on host: String) async throws {
         try await pass(.seconds(15))
-        try await etcd.restore(file)
+        try await etcd.restore(file, on: try node(host).id)
     }
 
     // MARK: Guests

@@ -21,6 +21,7 @@ package final class LocalClusterHost: ClusterHost {
     private let remote: RemoteAccess
     private let nodes: Nodes
     private let trust: NodeTrust
+    private let restores: Restores
     private let faults: FaultPoints
     private let pool: BlockingPool
     private let certificate: Guarded<String>
@@ -49,6 +50,7 @@ package final class LocalClusterHost: ClusterHost {
         self.node = node
         nodes = repositories.nodes
         trust = repositories.trust
+        restores = repositories.restores
         self.faults = faults
         self.pool = pool
         (configuredStore, remote) = (settings.store, settings.remote)
@@ -77,7 +79,12 @@ package final class LocalClusterHost: ClusterHost {
             membership.phase = .member
             try await pool.run { [files, membership] in try files.save(membership) }
         }
-        if try await ifFound({ try await nodes.get(node) }) == nil { try await reset() }
+        if try await ifFound({ try await nodes.get(node) }) == nil {
+            try await reset()
+        } else if membership.isVoter, try await restores.isPending() {
+            // Restored records may be from before it voted, and it may now have etcd's only member.
+            try await nodes.update(node) { $0.spec.voter = true }
+        }
         return !isChanging
     }
 

@@ -30,6 +30,8 @@ package struct Membership: Hashable, Codable, Sendable {
     var endpoints: [String] = []
     /// The addresses of the other voters, as last seen.
     @EmptyWhenAbsent var voters: [String] = []
+    /// When its etcd member last failed to leave.
+    var demotionFailedAt: Timestamp?
 
     /// Whether the node acts as a voter. With an external etcd it has no member.
     package func votes(with member: OwnMember?) -> Bool { isVoter && member?.phase ?? .voting == .voting }

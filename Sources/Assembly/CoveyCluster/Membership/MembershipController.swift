@@ -7,6 +7,9 @@ package import Logging
 
 /// Keeps this node in the role that the cluster has given it, with a valid certificate and the voters' endpoints.
 package struct MembershipController: Sendable {
+    /// How long a daemon serves between attempts to leave etcd, each of which restarts it.
+    private static let demotionPause = Duration.seconds(120)
+
     package let host: LocalClusterHost
     package let node: NodeID
     package let nodes: Nodes
@@ -65,7 +68,10 @@ package struct MembershipController: Sendable {
         membership.voters = listing.items.filter { $0.status.voter && $0.metadata.id != node }
             .compactMap { $0.status.address?.description }.sorted()
         try await host.remember(voters: membership.voters, endpoints: membership.endpoints)
-        if membership.isVoter, !own.spec.voter || member?.phase == .removed {
+        let mayDemote = membership.demotionFailedAt.map {
+            !(.zero..<Self.demotionPause).contains(wallClockTime().since($0))
+        }
+        if membership.isVoter, !own.spec.voter && mayDemote != false || member?.phase == .removed {
             // A member that was removed, as by a restore elsewhere, starts again as a new one.
             membership.phase = .demoting
             try await host.change(to: membership)

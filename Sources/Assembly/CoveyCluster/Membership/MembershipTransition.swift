@@ -32,12 +32,14 @@ package struct MembershipTransition {
             return try await moveToEtcd(membership) ? membership : nil
         case .joining: try await setStateAside()
         case .demoting:
-            try await leaveEtcd()
-            try await pool.run {
-                try removeFile(files.caKey)
-                try files.removeNextKeys()
+            if try await leaveEtcd() {
+                try await pool.run {
+                    try removeFile(files.caKey)
+                    try files.removeNextKeys()
+                }
+                membership.isVoter = false
             }
-            membership.isVoter = false
+            membership.demotionFailedAt = membership.isVoter ? wallClockTime() : nil
         case .leaving:
             try await retireMember(leaves: false)
             try await setStateAside()
@@ -77,16 +79,20 @@ package struct MembershipTransition {
     }
 
     /// Waits for the other members, which may be electing a leader or restarting.
-    private func leaveEtcd() async throws {
-        let end = ContinuousClock.now + StateStore.patience
-        while true {
-            do { return try await retireMember(leaves: true) } catch let error as CoveyError
-                where ContinuousClock.now < end
-            {
+    ///
+    /// Returns false if that takes long. The daemon then serves as a voter, and tries again later.
+    private func leaveEtcd() async throws -> Bool {
+        let end = ContinuousClock.now + .seconds(30)
+        repeat {
+            do {
+                try await retireMember(leaves: true)
+                return true
+            } catch let error as CoveyError {
                 logger.warning("this node's etcd member cannot leave yet", metadata: ["error": "\(error)"])
                 try await Task.sleep(for: .seconds(2))
             }
-        }
+        } while ContinuousClock.now < end
+        return false
     }
 
     /// Stops the etcd member, and keeps its data under another name, without the CA's key.

@@ -63,13 +63,15 @@ package struct OfflineState: Sendable {
         let lock = try await RootLock(folder)
         defer { lock.release() }
         if let record = try StoreRecord.load(folder), !replaces { try record.check(address) }
-        try takeIdentity(header, summary)
+        let isMember = try ClusterFiles(state: folder).load() != nil
+        if !isMember { try takeIdentity(header, summary) }
         if address == nil, replaces { try await setDamagedFileAside() }
         let incarnation = Self.newIncarnation()
         try await awaken(address)
         try await withStore(address, folder: folder) { store in
-            let filling = StoreFilling(store)
-            let isFree = try await filling.isFree()
+            let restore = try await StoreRestore(of: summary, into: store, by: try Identity.find(folder)?.node)
+            if isMember, restore.kept != .accessAndNodes { try takeIdentity(header, summary) }
+            let isFree = try await StoreFilling(store).isFree()
             guard isFree || replaces else {
                 throw CoveyError(
                     .conflict, "\(try StoreRecord.name(of: address)) already contains state",
@@ -77,12 +79,11 @@ package struct OfflineState: Sendable {
             }
             if !isFree { try await refuseOthers(store, running: true) }
             let replaced = isFree ? nil : try await store.incarnation()
-            try await filling.begin("a restore")
+            try await restore.begin()
             try faults.reach("restore.begun")
-            try await fill(filling, from: path, pool)
+            try await fill(restore, from: path, pool)
             try faults.reach("restore.filled")
-            try await filling.publish(incarnation, of: header, replacing: replaced)
-            try await Self.raiseEpochs(in: store)
+            try await Self.publish(store, as: incarnation, of: header, replacing: replaced)
         }
         try faults.reach("restore.published")
         let name = try StoreRecord.name(of: address)
@@ -114,13 +115,13 @@ package struct OfflineState: Sendable {
         return summary
     }
 
-    private func fill(_ filling: StoreFilling, from path: String, _ pool: BlockingPool) async throws {
+    private func fill(_ restore: StoreRestore, from path: String, _ pool: BlockingPool) async throws {
         let file = SharedFile(try openFile(path, .readOnly))
         var decoder = BackupDecoder()
         while true {
             let bytes = try await pool.run { try readSome(file.raw) ?? [] }
             if bytes.isEmpty { break }
-            try await filling.write(try decoder.take(bytes))
+            try await restore.write(try decoder.take(bytes))
         }
         // What was whole a moment ago may be another file now.
         try decoder.finish()
@@ -274,9 +275,13 @@ package struct OfflineState: Sendable {
             let taken = try await StoreSnapshot(of: store)
             try await taken.pages { restored.keys += $0.count }
             restored.revision = taken.header.revision
-            try await StoreFilling(store).publish(
-                incarnation, of: taken.header, replacing: old.incarnation, isOutdated: snapshot != nil)
-            try await Self.raiseEpochs(in: store)
+            if snapshot == nil {
+                try await StoreFilling(store).publish(
+                    incarnation, of: taken.header, replacing: old.incarnation, isOutdated: false)
+                try await Self.raiseEpochs(in: store)
+            } else {
+                try await Self.publish(store, as: incarnation, of: taken.header, replacing: old.incarnation)
+            }
             // A recovered etcd renews all its leases, also those of dead nodes.
             try await store.endPresences()
             try faults.reach("recovery.published")
@@ -302,6 +307,14 @@ package struct OfflineState: Sendable {
                 try await clock.sleep(for: .milliseconds(200))
             }
         }
+    }
+
+    private static func publish(
+        _ store: any Store, as incarnation: String, of origin: BackupHeader, replacing replaced: String?
+    ) async throws {
+        try await StoreRestore.publish(
+            store, as: incarnation, of: origin, replacing: replaced, ids: IdentifierSource(time: wallClockTime),
+            now: wallClockTime)
     }
 
     private static func raiseEpochs(in store: any Store) async throws {

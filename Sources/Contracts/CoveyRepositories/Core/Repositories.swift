@@ -86,7 +86,12 @@ package final class Repositories: Sendable {
             draft.create(KeySpace.format, try StoreFormat.format.encode(format))
             return try await store.transact(draft.transaction).succeeded ? () : nil
         }
-        let accounting = Accounting(core.store, now: now, pause: core.pause)
+        return unchecked(core, over: store)
+    }
+
+    /// The records of a store that may still be marked as incomplete.
+    static func unchecked(_ core: RepositoryCore, over store: any Store) -> Repositories {
+        let accounting = Accounting(core.store, now: core.now, pause: core.pause)
         return Repositories(core.intercepting { try await accounting.transact($0) }, over: store)
     }
 }

@@ -23,6 +23,17 @@ extension RestoreCorrection {
         }
     }
 
+    /// Binds a VM that is on one of some nodes to another, which has none of its data.
+    func move(_ id: MachineID, from former: Set<NodeID>, to node: NodeID) async throws {
+        try await change(id) { loaded, draft in
+            var status = loaded.status
+            guard let old = status.node, former.contains(old) else { return status }
+            let isFree = try await PortClaims(core).claimed(loaded.record.spec.ports, on: node).isEmpty
+            try await rebind(&loaded, &status, to: node, keepsPorts: isFree, "its node has left, so it is", &draft)
+            return status
+        }
+    }
+
     /// Whether the backup was taken during a move whose files its new node has yet to put in place.
     func isArriving(_ machine: VirtualMachine) -> Bool {
         guard let move = machine.status.move, newest(of: machine) == move.number else { return false }
@@ -93,7 +104,7 @@ extension RestoreCorrection {
             }
             status.conditions.clear(Condition.diskMissing)
             if copy.node != status.node {
-                try await rebind(&loaded, &status, to: copy.node, keepsPorts: keepsPorts, &draft)
+                try await rebind(&loaded, &status, to: copy.node, keepsPorts: keepsPorts, "its newest data is", &draft)
             } else if machine.spec.isHighlyAvailable {
                 try await warnOfUnknownNodes(loaded, &draft)
             }
@@ -148,10 +159,10 @@ extension RestoreCorrection {
     /// The VM is there already, so neither capacity nor placement rules are checked.
     private func rebind(
         _ loaded: inout Loaded<VirtualMachine>, _ status: inout MachineStatus, to node: NodeID, keepsPorts: Bool,
-        _ draft: inout Draft
+        _ cause: String, _ draft: inout Draft
     ) async throws {
         let (id, tenant, name) = (loaded.record.id, loaded.record.tenant, try await Nodes(core: core).name(of: node))
-        var message = "the store was restored, and its newest data is on node \(name)"
+        var message = "the store was restored, and \(cause) on node \(name)"
         if let old = loaded.record.node { try await machines.unbind(loaded, from: old, &draft) }
         if !keepsPorts, !loaded.record.spec.ports.isEmpty {
             message += "; its published ports are taken there, and were removed"

@@ -44,7 +44,11 @@ package struct Restores: Sendable {
         guard let mark = try await core.store.get(KeySpace.restored) else { return [] }
         let (found, missing) = try await reports(mark)
         guard missing.isEmpty else { return try await isPending() ? missing : [] }
-        try await RestoreCorrection(core, inventories: found, during: mark).apply()
+        let former = try await FormerNodes(core, during: mark)
+        let correction = RestoreCorrection(
+            core, inventories: found.merging(former.ids.map { ($0, []) }) { first, _ in first }, during: mark)
+        try await correction.apply()
+        try await former.handOver(with: correction, to: found.keys.min())
         for entry in try await core.store.list(KeySpace.transfers).entries {
             try await write(.delete(entry.key), during: mark)
         }
@@ -96,7 +100,7 @@ package struct Restores: Sendable {
         return (found, missing)
     }
 
-    private func write(_ operation: StoreOperation, during mark: StoreEntry, if compares: [Compare] = []) async throws {
+    func write(_ operation: StoreOperation, during mark: StoreEntry, if compares: [Compare] = []) async throws {
         let write = Transaction(compares: compares + [.modRevision(mark.key, mark.modRevision)], success: [operation])
         _ = try await core.settle("storing the progress of a restore") { try await core.store.transact(write) }
     }

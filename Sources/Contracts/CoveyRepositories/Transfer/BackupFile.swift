@@ -87,6 +87,8 @@ package struct BackupSummary: Sendable {
     package private(set) var header: BackupHeader?
     /// How many keys it has.
     package private(set) var count = 0
+    /// The id of its cluster; nil if it is of a standalone host.
+    private(set) var cluster: [UInt8]?
     private var nodes: Set<StoreKey> = []
     private var decoder = BackupDecoder()
 
@@ -98,6 +100,7 @@ package struct BackupSummary: Sendable {
         for entry in try decoder.take(bytes) {
             count += 1
             if entry.key.hasPrefix(KeySpace.nodes) { nodes.insert(entry.key) }
+            if entry.key == KeySpace.cluster { cluster = entry.value }
         }
         header = decoder.header
     }

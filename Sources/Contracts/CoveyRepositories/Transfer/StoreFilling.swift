@@ -21,19 +21,19 @@ package struct StoreFilling: Sendable {
 
     /// Marks the store, and empties it.
     ///
-    /// - Parameter what: Who fills it, for people.
-    package func begin(_ what: String) async throws {
+    /// - Parameters:
+    ///   - what: Who fills it, for people.
+    ///   - isKept: Selects keys that stay.
+    package func begin(_ what: String, keeping isKept: (StoreKey) -> Bool = { _ in false }) async throws {
         try await settled(
             Transaction(success: [.put(KeySpace.filling, Array(what.utf8)), .delete(KeySpace.moved)]))
-        while true {
-            let page = try await store.range("", from: nil, limit: Transaction.operationLimit, at: nil)
-            let gone = page.entries.filter { !KeySpace.ofOneStore.contains($0.key) }
-            if gone.isEmpty && page.next == nil { return }
-            if gone.isEmpty {
-                throw CoveyError(.internalError, "the store has too many internal keys: \(page.entries.count)")
-            }
-            try await settled(Transaction(success: gone.map { .delete($0.key) }))
-        }
+        var start: StoreKey?
+        repeat {
+            let page = try await store.range("", from: start, limit: Transaction.operationLimit, at: nil)
+            let gone = page.entries.filter { !KeySpace.ofOneStore.contains($0.key) && !isKept($0.key) }
+            if !gone.isEmpty { try await settled(Transaction(success: gone.map { .delete($0.key) })) }
+            start = page.next
+        } while start != nil
     }
 
     /// Writes entries.
