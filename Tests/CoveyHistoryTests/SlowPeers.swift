@@ -7,8 +7,10 @@ struct SlowPeers: MachinePeers {
     let peers: any MachinePeers
     let node: SimulatedNode
 
-    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID {
-        try await peers.choose(for: machine, preferring: preferred)
+    func target(for machine: VirtualMachine) async throws -> NodeID { try await peers.target(for: machine) }
+
+    func standby(for machine: VirtualMachine) async throws -> (node: NodeID, shortage: CoveyError?) {
+        try await peers.standby(for: machine)
     }
 
     func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {

@@ -107,9 +107,9 @@ import Testing
             #expect(try readFile(root) == [1, 2, 3, 4])
             try await send("2", on: "1", from: a, change + [.end])
             #expect(try readFile(root) == [1, 0, 3, 7, 8, 0])
-            try await incoming.sweep()
+            try await #require(pair.b.current).copySweep.run()
             #expect(fileExists(root))
-            try await incoming.sweep()
+            try await #require(pair.b.current).copySweep.run()
             #expect(try listFolder(pair.b.layout.copies) == [])
         }
     }

@@ -19,7 +19,11 @@ private struct DirectPeers: MachinePeers {
         }
     }
 
-    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID {
+    func standby(for machine: VirtualMachine) async throws -> (node: NodeID, shortage: CoveyError?) {
+        (try await target(for: machine), nil)
+    }
+
+    func target(for machine: VirtualMachine) async throws -> NodeID {
         guard try await !other.repositories.nodes.get(other.node).spec.cordoned else {
             throw CoveyError(.exhausted, "the other node is cordoned")
         }

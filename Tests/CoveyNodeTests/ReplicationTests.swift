@@ -137,12 +137,15 @@ extension VirtualMachine {
         try await Pair.replicated { pair in
             let before = try await pair.a.repositories.machines.get(pair.id)
             let vm = try #require(pair.a.current?.worker(pair.id)?.vm)
+            let copies = try #require(pair.a.current?.copies)
             await pair.a.kill()
             _ = try await pair.migrate(to: pair.b, .live)
             let (artifacts, peers) = (SimulatedArtifacts(pair.a.host, tools: "\(pair.a.folder)/tools"), pair.peers)
             let source = CopySource(
                 vm: vm, peers: peers, images: artifacts, disks: artifacts,
-                volumes: SimulatedVolumes(pair.a.host, folder: "\(pair.a.folder)/volumes"), progress: ProgressBoard())
+                volumes: SimulatedVolumes(pair.a.host, folder: "\(pair.a.folder)/volumes"), progress: ProgressBoard(),
+                replicas: ReplicaTransfers(
+                    node: vm.node, repositories: pair.a.repositories, peers: peers, copies: copies))
             _ = try await Replicator(vm: vm, peers: peers, source: source, loans: DiskLoans()).check(before)
             #expect(try await pair.a.repositories.machines.get(pair.id).replica == before.replica)
         }

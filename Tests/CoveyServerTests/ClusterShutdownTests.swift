@@ -71,7 +71,7 @@ private struct Fixture: Sendable {
         try await HostShutdown(context: context).stop(within: .seconds(600)) { end in
             reports.all.withLock { $0.append(end) }
         }
-        return reports.all.withLock { $0.sorted { $0.name < $1.name } }
+        return reports.all.withLock { $0.sorted { ($0.name, $0.warning ?? "") < ($1.name, $1.warning ?? "") } }
     }
 
     /// Waits for a change of a VM's spec, and then stops it.
@@ -92,6 +92,8 @@ private struct Fixture: Sendable {
         )
         async let answer = fixture.shutDown()
         let leaving = try await fixture.stop(moved) { $0.pendingMigration != nil }
+        let replicas = fixture.repositories.replicas
+        try await replicas.complete(try await replicas.request(moved, from: b, to: fixture.a), of: moved)
         try await fixture.repositories.moves.migrate(leaving, volumes: [], for: #require(leaving.pendingMigration))
         for id in [final, stuck] {
             let request = try #require(try await fixture.stop(id) { $0.pendingMigration != nil }.pendingMigration)
@@ -107,8 +109,9 @@ private struct Fixture: Sendable {
                     type: Condition.replicated, state: .no, reason: "exhausted", message: "full", since: Fixture.now))
         }
         let ends = try await answer
-        #expect(ends.map(\.node) == ["b", nil, nil] && ends.allSatisfy(\.isDone))
-        #expect(ends.map(\.warning) == [nil, nil, "it will not fail over, and waits for this host: full"])
+        #expect(ends.map(\.node) == ["b", nil, nil, nil] && ends.allSatisfy(\.isDone))
+        #expect(ends[1].warning?.hasPrefix("its replica is on this host") == true && ends[1].name == "a-moved")
+        #expect(ends.suffix(2).map(\.warning) == [nil, "it will not fail over, and waits for this host: full"])
         let arrived = try await machines.get(moved)
         #expect(arrived.status.node == b && arrived.spec.hold == nil)
 

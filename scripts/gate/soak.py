@@ -31,6 +31,7 @@ LONG_SHARDS = {
     "memory": r"\.MemoryTests/filled",
     "migration": r"\.QEMUMigrationTests/",
     "package": r"\.LongPackageTests/",
+    "restore": r"\.LongRestoreTests/",
     "runbook": r"\.LongRunbookTests/",
     "sandboxes": r"\.LongSandboxTests/",
     "sessions": r"\.Long(Workspace|Terminal|Fork)Tests/",

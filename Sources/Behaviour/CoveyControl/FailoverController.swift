@@ -16,6 +16,7 @@ package struct FailoverController: Sendable {
     private let clock: StoreClock
     private let logger: Logger
     private var planner = FailoverPlanner()
+    private var relocation: ReplicaRelocation
     private var isBraking = false
 
     /// - Parameter node: The node that it runs on.
@@ -28,6 +29,7 @@ package struct FailoverController: Sendable {
         self.now = now
         self.clock = clock
         self.logger = logger
+        relocation = ReplicaRelocation(repositories)
     }
 
     /// Runs until it is cancelled. Errors: the store's.
@@ -68,17 +70,14 @@ package struct FailoverController: Sendable {
         }
         for id in plan.evacuate {
             guard let mark = marks[id] else { continue }
-            let byPriority = (stranded[id] ?? []).sorted {
-                $0.spec.placement?.priority ?? 0 > $1.spec.placement?.priority ?? 0
-            }
-            for machine in byPriority { try await failOver(machine, after: mark) }
+            for machine in (stranded[id] ?? []).inFailoverOrder { try await failOver(machine, after: mark) }
         }
         // A VM of a silent node may be started at any time, which no watch here reports.
         let latest = clock.elapsed() + (!suspects.isEmpty ? Self.retry : .seconds(silent.isEmpty ? 300 : 10))
         return (listing.revision, min(plan.wake ?? latest, latest))
     }
 
-    private func failOver(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
+    private mutating func failOver(_ machine: VirtualMachine, after mark: Fencing.Mark) async throws {
         do {
             guard machine.spec.task == nil else {
                 _ = try await ifFound { try await repositories.moves.discard(machine, after: mark) }
@@ -94,11 +93,32 @@ package struct FailoverController: Sendable {
                 }
             case .preempt(let target, let victims):
                 for victim in victims { _ = try await repositories.placements.evict(victim, on: target) }
-            case .wait: throw CoveyError(.exhausted, "no node can run it (\(scheduler.explain(demand).summary))")
+            case .wait:
+                if let progress = try await relocation.advance(machine, in: view, at: clock.elapsed()) {
+                    throw CoveyError(.exhausted, progress)
+                }
+                guard mark.isConfirmed, let target = Self.refuge(for: machine, demand, in: view) else {
+                    throw CoveyError(.exhausted, "no node can run it (\(scheduler.explain(demand).summary))")
+                }
+                if try await repositories.moves.failOver(machine, to: target, after: mark, isForced: true) {
+                    Instrument.failovers.count()
+                }
             }
         } catch let error as CoveyError where ![.unavailable, .outcomeUnknown].contains(error.code) {
             try await block(machine, error)
         }
+    }
+
+    /// Where a VM whose node never returns waits for capacity.
+    private static func refuge(for machine: VirtualMachine, _ demand: Demand, in view: ClusterView) -> NodeID? {
+        if let holder = machine.replica?.node {
+            return view.members.contains { $0.isPresent && $0.node.metadata.id == holder } ? holder : nil
+        }
+        var stopped = demand
+        stopped.reservation = Reservation(machine, isRunning: false)
+        var scheduler = Scheduler(view)
+        guard case .place(let node) = scheduler.schedule(stopped) else { return nil }
+        return node
     }
 
     private func block(_ machine: VirtualMachine, _ error: CoveyError) async throws {

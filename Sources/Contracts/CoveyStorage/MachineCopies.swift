@@ -68,8 +68,13 @@ package struct LiveLink: Sendable {
 
 /// The other nodes of a cluster, as targets for VMs.
 package protocol MachinePeers: Sendable {
-    /// The best other node for a VM, or `preferred` if that can run it. Errors: ``ErrorCode/exhausted`` if none can.
-    func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID
+    /// The best node to migrate a VM to. Errors: ``ErrorCode/exhausted`` if none can run it.
+    func target(for machine: VirtualMachine) async throws -> NodeID
+
+    /// The node that an HA VM should fail over to. Errors: ``ErrorCode/exhausted`` if none can run it.
+    ///
+    /// - Returns: The node, and why it would have no room if all of this node's HA VMs failed over together.
+    func standby(for machine: VirtualMachine) async throws -> (node: NodeID, shortage: CoveyError?)
 
     /// Calls ``MachineReceiver/prepare(for:restoring:)`` on a node.
     func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool

@@ -21,10 +21,7 @@ struct StatusCheck {
         for volume in records.volumes where volume.status.state == .ready {
             guard let host = healthy(volume.status.node) else { continue }
             let size = try? FileFacts("\(fleet.directory)/\(host)/volumes/\(volume.metadata.id)/volume.img").size
-            // A copy from a VMM has the size at which that opened it, until a start grows it.
-            let user = records.machines.first { $0.metadata.id == volume.spec.attachments.first?.machine }?.status
-            let hasStarted = user?.phase == .running && user?.move?.run != user?.runGeneration
-            guard size ?? -1 < (hasStarted ? volume.status.size?.bytes ?? 0 : 0) else { continue }
+            guard size ?? -1 < volume.status.size?.bytes ?? 0 else { continue }
             throw Violation(
                 .readyIsTrue,
                 "volume \(volume.metadata.name) is ready with \(volume.status.size?.bytes ?? 0) bytes, but \(host) has "

@@ -52,9 +52,12 @@ final class AgentCluster: Sendable {
         let cluster: AgentCluster
         let local: NodeID
 
-        func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID {
-            try await PeerMachines(cluster.pool(local), repositories: cluster.repositories)
-                .choose(for: machine, preferring: preferred)
+        func target(for machine: VirtualMachine) async throws -> NodeID {
+            try await MoveTargets(cluster.repositories, from: local).migration(of: machine, to: nil)
+        }
+
+        func standby(for machine: VirtualMachine) async throws -> (node: NodeID, shortage: CoveyError?) {
+            try await MoveTargets(cluster.repositories, from: local).standby(for: machine)
         }
 
         func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
@@ -204,12 +207,16 @@ final class AgentCluster: Sendable {
     /// Stops all agents, restores a backup, and starts those of some nodes.
     func restore(_ backup: [UInt8], starting started: [Host]? = nil) async throws {
         for host in hosts { try await stop(host) }
-        let (store, replaced) = (MemoryStore(), try await repositories.store.incarnation())
+        let store = repositories.store
+        var summary = BackupSummary()
+        try summary.take(backup)
+        let restore = try await StoreRestore(of: summary, into: store, by: (started ?? hosts).first?.id)
         var decoder = BackupDecoder()
-        let filling = StoreFilling(store)
-        try await filling.begin("a restore")
-        try await filling.write(try decoder.take(backup).filter { !"\($0.key)".hasPrefix("presence/") })
-        try await filling.publish("\(Self.ids.next(Node.self))", of: try #require(decoder.header), replacing: replaced)
+        try await restore.begin()
+        try await restore.write(try decoder.take(backup).filter { !"\($0.key)".hasPrefix("presence/") })
+        try await StoreRestore.publish(
+            store, as: "\(Self.ids.next(Node.self))", of: try #require(summary.header),
+            replacing: try await store.incarnation(), ids: Self.ids, now: Self.now)
         let restored = try await Repositories.open(store, ids: Self.ids, now: Self.now)
         current.withLock { $0 = restored }
         for host in started ?? hosts { try await start(host) }

@@ -15,6 +15,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case containers
     /// Expiry actions, options of execs and forks, and the built-in Debian images.
     case sandboxes
+    /// Sending a replica from the node that has it to another.
+    case replicaMoves = "replica-moves"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -48,7 +48,7 @@ extension VirtualMachine {
         guard let replica else { return nil }
         if hasFinalReplica { return .zero }
         // A VM writes nothing once it has ended, or has been found ready to fail over.
-        let blocked = status.conditions.first { $0.type == Condition.failoverBlocked }?.since
+        let blocked = failoverBlock?.since
         let ended = status.phase.holdsNothing && replica.afterRun != status.runGeneration ? status.endedAt : nil
         // Nor did it write between a final replica and its next start.
         let started = replica.afterRun == status.runGeneration - 1 && !replica.outdated ? status.startedAt : nil
@@ -75,13 +75,14 @@ extension VirtualMachine {
         return "\(start): up to \(Duration.seconds(lag.components.seconds + 1).text) of writes are lost"
     }
 
+    /// Why it waits for its lost node; nil if it does not.
+    package var failoverBlock: Condition? { status.conditions.first { $0.type == Condition.failoverBlocked } }
+
     /// Why this HA VM would not survive the loss of its node, by its conditions; nil if it would, or is not HA.
     package var whyUnprotected: String? {
         guard spec.isHighlyAvailable, !spec.deleting, status.node != nil else { return nil }
         let type = spec.replicationInterval == nil ? Condition.standby : Condition.replicated
-        let found =
-            status.conditions.first { $0.type == Condition.failoverBlocked }
-            ?? status.conditions.first { $0.type == type && $0.state == .no }
+        let found = failoverBlock ?? status.conditions.first { $0.type == type && $0.state == .no }
         // Without a replica, no obstacle depends on the time.
         let obstacle = spec.replicationInterval == nil ? failoverObstacle(at: metadata.createdAt) : nil
         return found?.message ?? obstacle?.message

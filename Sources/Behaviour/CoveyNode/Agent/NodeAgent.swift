@@ -75,6 +75,7 @@ package final class NodeAgent: Sendable {
     var heartbeat: Heartbeat? { services.host.heartbeat }
     var supervisor: any ProcessSupervisor { services.host.supervisor }
     var copies: IncomingCopies { services.incoming }
+    var copySweep: CopySweep { incoming.sweep }
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
     var networks: NetworkController { services.networks }
@@ -89,7 +90,8 @@ package final class NodeAgent: Sendable {
                 try removeTree("\(layout.machines)/\(name)")
             }
         }
-        let change = StoreChange(inventory: services.inventory, disks: services.host.disks, supervisor: supervisor)
+        let change = StoreChange(
+            inventory: services.inventory, disks: services.host.disks, supervisor: supervisor, outputs: taskOutputs)
         try await node.overOutages { try await change.apply() }
         if services.host.peers != nil { try await incoming.open() }
         try await forgetFinishedRuns()

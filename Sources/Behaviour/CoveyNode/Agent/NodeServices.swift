@@ -67,7 +67,8 @@ final class NodeServices: Sendable {
         artifacts = LocalArtifacts(
             node, repositories: repositories, images: host.images, kernels: host.kernels, builder: builder,
             spool: spool, copies: artifactCopies, fetcher: host.fetcher)
-        incoming = IncomingCopies(node, machines: machines, artifacts: artifacts, drivers: drivers)
+        incoming = IncomingCopies(
+            node, machines: machines, nodes: repositories.nodes, artifacts: artifacts, drivers: drivers)
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,

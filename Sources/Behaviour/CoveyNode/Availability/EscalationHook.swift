@@ -48,7 +48,7 @@ final class EscalationHook: PlanHook, ReconcileHook {
         triedAfter = machine.status.runGeneration
         vm.post(Reconcile())
         do {
-            guard let target = try await peers?.choose(for: machine, preferring: nil) else { return }
+            guard let target = try await peers?.target(for: machine) else { return }
             let request = MigrationRequest(vm.id, to: target, mode: .cold)
             try await vm.store.updateSpec { $0.migration = request }
         } catch let error as CoveyError where error.code == .exhausted {

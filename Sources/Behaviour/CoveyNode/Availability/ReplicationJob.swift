@@ -33,6 +33,8 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
     /// What the VMM's dirty bitmaps are relative to.
     private var base: ReplicaStatus?
     private var (checkError, roundError): (CoveyError?, CoveyError?)
+    /// Why the other node would have no room. Rounds continue, so nobody takes it for their failure.
+    private var shortage: CoveyError?
     /// On the monotonic clock.
     private var (checkDue, lastRound) = (Duration.zero, Duration.zero)
 
@@ -95,7 +97,10 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         let wasCheck = activity == .check
         activity = nil
         switch result {
-        case .success(.checked(let node, let blocker)): (target, checkError) = (node, blocker)
+        case .success(.checked(let node, let blocker, let shortage)):
+            target = node
+            checkError = blocker
+            self.shortage = shortage
         case .success(.sent(let replica)): (base, roundError) = (replica, nil)
         case .failure(let error):
             (target, checkDue) = (nil, vm.clock.uptime() + Self.recheck)
@@ -179,10 +184,11 @@ final class ReplicationJob: MachineJob, RunObserver, PlanHook, AdmissionHook, Pr
         if machine.spec.hold != nil, vm.run != nil { (checkError, roundError, checkDue) = (nil, nil, .zero) }
         let (now, error, target) = (vm.clock.now(), checkError ?? roundError, target)
         let isClosed = vm.slot.presence == .none && (machine.isOver(at: now) || machine.spec.hold != nil)
+        let shortage = shortage
         @Sendable func update(_ status: inout MachineStatus) {
             var current = machine
             current.status = status
-            current.reviewReplica(isClosed: isClosed, target: target, error: error, at: now)
+            current.reviewReplica(isClosed: isClosed, target: target, error: error, shortage: shortage, at: now)
             status = current.status
         }
         if let limit = machine.spec.maxReplicaAge, let lag = machine.replicaLag(at: now), vm.run != nil, lag <= limit {
@@ -201,7 +207,10 @@ extension VirtualMachine {
     ///   - isClosed: Whether its last run has ended, and no other follows by itself.
     ///   - target: The node that should have the replica, if that is known.
     ///   - error: Why the last check or round failed.
-    mutating func reviewReplica(isClosed: Bool, target: NodeID?, error: CoveyError?, at now: Timestamp) {
+    ///   - shortage: Why the target would have no room after the loss of this node.
+    mutating func reviewReplica(
+        isClosed: Bool, target: NodeID?, error: CoveyError?, shortage: CoveyError? = nil, at now: Timestamp
+    ) {
         if !spec.isHighlyAvailable { status.standby = nil }
         let replicates = spec.replicationInterval != nil
         if spec.isHighlyAvailable, !replicates, !isClosed, error != nil || status.standby == nil {
@@ -210,6 +219,9 @@ extension VirtualMachine {
                 Condition(
                     type: Condition.standby, state: .no, reason: error?.code.rawValue ?? "Preparing", message: message,
                     since: now))
+        } else if spec.isHighlyAvailable, !replicates, !isClosed, let shortage {
+            status.conditions.set(
+                Condition(type: Condition.standby, state: .no, reason: "NoRoom", message: shortage.message, since: now))
         } else {
             status.conditions.clear(Condition.standby)
         }
@@ -230,6 +242,9 @@ extension VirtualMachine {
         } else if target == nil {
             // Until the first check, a new daemon knows no more than the last one.
             return
+        } else if let shortage {
+            reason = "NoRoom"
+            message = shortage.message
         } else {
             (state, reason, message) = (.yes, "Current", "a failover would start it from its replica")
         }

@@ -7,8 +7,8 @@ internal import CoveyVMM
 /// The background steps of a ``ReplicationJob``.
 struct Replicator: Sendable {
     enum Step: Hashable, Sendable {
-        /// The node that should have the replica, and what else would block a failover.
-        case checked(NodeID, blocker: CoveyError?)
+        /// The node that should have the replica, what else would block a failover, and why it would lack room.
+        case checked(NodeID, blocker: CoveyError?, shortage: CoveyError?)
         /// A round has ended. Later ones of the same run can build on its replica.
         case sent(ReplicaStatus?)
     }
@@ -20,15 +20,15 @@ struct Replicator: Sendable {
 
     /// Chooses the other node, and verifies what that should have. Errors: no node can run the VM, or it is unreachable.
     func check(_ machine: VirtualMachine) async throws -> Step {
-        let target = try await peers.choose(for: machine, preferring: machine.replica?.node ?? machine.status.standby)
+        let (target, shortage) = try await peers.standby(for: machine)
         if target == machine.status.standby, try await !peers.prepare(target, for: vm.id, restoring: nil) {
             try await vm.store.updateStatus { $0.standby = nil }
         }
         if let replica = machine.replica, replica.node == target { try await verify(replica, of: machine) }
         do { try await vm.store.moves.checkVolumes(forFailoverOf: machine) } catch let error as CoveyError
             where error.code == .conflict
-        { return .checked(target, blocker: error) }
-        return .checked(target, blocker: nil)
+        { return .checked(target, blocker: error, shortage: shortage) }
+        return .checked(target, blocker: nil, shortage: shortage)
     }
 
     /// Gives a node the VM's image and kernel.
@@ -82,12 +82,27 @@ struct Replicator: Sendable {
         {
             // A migration that has begun meanwhile is refused with a conflict too.
             if error.code == .conflict, try await vm.store.load().pendingMigration != nil { return }
+            if error.code == .conflict, let newer = try await copyOfFailedMigration(machine, on: replica.node) {
+                try await vm.store.updateStatus { if $0.replica?.copy == id { $0.replica?.copy = newer } }
+                return
+            }
             // After another conflict the node has another complete copy, which is better than none.
             try await vm.store.updateStatus { status in
                 guard status.replica?.copy == id else { return }
                 if error.code == .notFound { status.replica = nil } else { status.replica?.outdated = true }
             }
         }
+    }
+
+    /// A migration to the replica's node replaces the replica with newer data, also if it then fails.
+    private func copyOfFailedMigration(_ machine: VirtualMachine, on node: NodeID) async throws -> String? {
+        guard let request = machine.spec.migration, request.target == node else { return nil }
+        var header = try await source.header(of: machine, id: request.id)
+        header.base = request.id
+        do { try await peers.send(header, to: node) { _ in } } catch let error as CoveyError
+            where error.code == .notFound || error.code == .conflict
+        { return nil }
+        return request.id
     }
 
     private static func newID() -> String { String(UInt64.random(in: .min ... .max), radix: 16) }

@@ -11,6 +11,8 @@ struct DataNote: Hashable, Codable, Sendable {
     var generation: Int64 = 0
     /// The highest generation that another node is known to have had.
     var newest: Int64 = 0
+    /// The node that a VM was last seen on.
+    var owner: NodeID?
     /// What a VM that is recovered from the disk is like.
     var machine: MachineSpec?
     /// A VM's volumes, and the generation of the first spec that was seen with them.

@@ -135,6 +135,7 @@ extension DataNote {
         // Their disks are temporary, and they come in great numbers.
         guard vm.spec.task == nil, vm.spec.pool == nil else { return }
         name(after: vm.metadata)
+        owner = vm.status.node
         machine = MachineClone(of: vm).spec
         machine?.migration = nil
         machine?.files = []

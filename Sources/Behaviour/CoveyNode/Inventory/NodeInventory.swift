@@ -174,7 +174,7 @@ final class NodeInventory: Sendable {
 
     private func reason(for entry: Entry) async throws -> String? {
         let superseded = "data from before a failover or migration"
-        if entry.suffix.hasPrefix(Self.replicaSuffix) { return "a replica that a restore could not account for" }
+        if entry.suffix.hasPrefix(Self.replicaSuffix) { return "a replica that outlived its VM's node or record" }
         guard entry.suffix.isEmpty else { return superseded }
         let isArtifact = entry.kind == .image || entry.kind == .kernel
         if isArtifact, try await !state().retained.contains(entry.id) { return nil }

@@ -10,6 +10,7 @@ struct StoreChange {
     let inventory: NodeInventory
     let disks: any MachineDiskStore
     let supervisor: any ProcessSupervisor
+    let outputs: TaskOutputs
 
     private var node: NodeContext { inventory.node }
     private var repositories: Repositories { inventory.repositories }
@@ -32,6 +33,7 @@ struct StoreChange {
             }
         }
         if isSameLineage { for entry in try await inventory.entries(.replica) { try await check(replica: entry) } }
+        if isSameLineage { try await outputs.retainUnknown() }
         let unknown = try await unknownArtifacts(keepingSpares: isSameLineage)
         try await inventory.change { state in
             state.retained.formUnion(unknown)
@@ -102,7 +104,7 @@ struct StoreChange {
         }
     }
 
-    /// A replica may be all that is left of a VM, so it becomes a quarantined disk and volumes instead of being swept.
+    /// A replica may be all that is left of a VM, so it is quarantined instead of being swept.
     private func check(replica entry: NodeInventory.Entry) async throws {
         guard let id = MachineID(entry.id) else { return }
         if try await inventory.place(of: entry) != .unknown {
@@ -113,24 +115,7 @@ struct StoreChange {
             let isMissing = status.conditions.contains { $0.type == Condition.diskMissing }
             guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }
-        let (copy, notes) = (StoredCopy(path: entry.path), node.notes)
-        guard let header = try await node.pool.run({ try copy.settle() }) else { return }
-        let (names, owner) = try await node.pool.run { (try listFolder(copy.path), notes.read(.vm, entry.id)) }
-        if names.contains(CopyName.root) {
-            let directory = "\(node.layout.folder(id))\(NodeInventory.replicaSuffix)-\(node.clock.now().milliseconds)"
-            try await node.pool.run { try makeFolder(directory) }
-            try await disks.install(
-                "\(copy.path)/\(CopyName.root)", at: "\(directory)/root", imageDigest: header.imageDigest)
-        }
-        for name in names where name.hasPrefix(CopyName.volumes) {
-            let volume = repositories.inventories.nextID(Volume.self)
-            let mount = owner.mounts.first { $0.volumeID.map(CopyName.volume) == name }
-            try await inventory.volumes.install("\(copy.path)/\(name)", as: volume)
-            try await node.pool.run {
-                try notes.update(.volume, "\(volume)") { ($0.name, $0.tenant) = (mount?.volume, owner.tenant) }
-            }
-        }
-        try await node.pool.run { try copy.remove() }
+        try await ReplicaQuarantine(inventory: inventory, disks: disks).take(StoredCopy(path: entry.path), of: id)
     }
 
     /// - Parameter keepingSpares: False for a node that has joined or left a cluster. It drops its copies of other

@@ -17,6 +17,7 @@ final class TransferController: Sendable {
     private let volumes: any VolumeLibrary
     private let snapshots: SnapshotTransfer
     private let recorder: InventoryRecorder
+    private let replicas: ReplicaTransfers
     private let turns = Turns<String>()
     private var transfers: Transfers { repositories.transfers }
     private var staging: String { "\(node.layout.inventory)/incoming" }
@@ -25,6 +26,7 @@ final class TransferController: Sendable {
         (node, repositories, volumes) = (services.node, services.host.repositories, services.host.volumes)
         (copies, artifacts, recorder) = (services.incoming, services.artifacts, services.recorder)
         (self.peers, self.snapshots) = (peers, snapshots)
+        replicas = ReplicaTransfers(node: node, repositories: repositories, peers: peers, copies: copies)
     }
 
     /// Runs until it is cancelled.
@@ -49,13 +51,17 @@ final class TransferController: Sendable {
         }
     }
 
-    /// Stages the copy of a volume or snapshot.
+    /// Stages the copy of a volume or snapshot, or stores a replica.
     func receive(_ header: CopyHeader, from sender: NodeID, next: () async throws -> CopyPart?) async throws {
         let id = "\(header.machine)"
         try await turns.run(id) {
             guard let transfer = try await transfers.get(id), Self.copyPrefix + transfer.token == header.id,
                 transfer.source == sender, transfer.target == node.id, transfer.state == .requested
             else { throw CoveyError(.conflict, "the transfer has ended") }
+            if transfer.kind == .replica {
+                try await replicas.receive(transfer, header, next: next)
+                return recorder.note(.vm, header.machine)
+            }
             let directory = directory(transfer)
             try await node.pool.run {
                 try removeTree(directory)
@@ -85,6 +91,10 @@ final class TransferController: Sendable {
         let isPushed = transfer.kind == .volume || transfer.kind == .snapshot
         do {
             switch transfer.state {
+            case _ where transfer.kind == .replica:
+                if transfer.state == .requested, transfer.source == node.id {
+                    try await replicas.send(transfer, of: id)
+                }
             case .requested where isPushed && transfer.source == node.id: try await send(transfer, id)
             case .requested where !isPushed && transfer.target == node.id:
                 let artifact: ArtifactID = transfer.kind == .image ? .image(id.retyped()) : .kernel(id.retyped())

@@ -106,7 +106,9 @@ extension MachineWorker {
         guard let peers = host.peers else { return fence }
         let source = CopySource(
             vm: vm, peers: peers, images: host.images, disks: host.disks, volumes: host.volumes,
-            progress: services.artifactCopies.progress)
+            progress: services.artifactCopies.progress,
+            replicas: ReplicaTransfers(
+                node: vm.node, repositories: host.repositories, peers: peers, copies: services.incoming))
         let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source, loans: services.loans))
         // Replication may hold back the suspend that a migration asks for.
         return fence + [

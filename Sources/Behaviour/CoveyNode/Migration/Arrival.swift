@@ -31,6 +31,15 @@ struct Arrival {
         }
         await vm.node.confirm(.vm, "\(vm.id)", generation: move.number)
         try await vm.node.confirm(move.volumes, in: vm.store.volumes)
+        for id in move.volumes { try await growToRecordedSize(id) }
+    }
+
+    /// A copy from a running VMM has the size at which that opened the volume, which may have grown since.
+    private func growToRecordedSize(_ id: VolumeID) async throws {
+        _ = try await ifFound {
+            let status = try await vm.store.volumes.get(id).status
+            if status.node == vm.node.id, let size = status.size { _ = try await volumes.grow(id, to: size) }
+        }
     }
 
     /// The volumes that were installed for the target of a live migration; nil if the files are not that run's. Blocks.
@@ -67,8 +76,9 @@ struct Arrival {
             if let header { try await link(copy, header, move) }
             try vm.faults.reach("arrival.linked")
             try await pool.run { try writeFileAtomically(marker, Array(done.utf8)) }
+            // A later copy may be the replica that the next migration leaves here.
+            try await pool.run { try copy.remove() }
         }
-        try await pool.run { try copy.remove() }
     }
 
     private func link(_ copy: StoredCopy, _ header: CopyHeader, _ move: MachineMove) async throws {

@@ -19,6 +19,13 @@ struct CopySource: Sendable {
     let disks: any MachineDiskStore
     let volumes: any VolumeLibrary
     let progress: ProgressBoard
+    let replicas: ReplicaTransfers
+
+    /// Prepares the target of a migration, which must not be left with both the VM and its replica.
+    func prepare(for request: MigrationRequest, restoring run: [UInt8]?) async throws {
+        try await prepare(request.target, restoring: run)
+        try await replicas.fetch(vm.id, beforeMovingTo: request.target)
+    }
 
     /// Waits until a node has the VM's image and kernel. Errors: why it cannot run the VM or restore its memory.
     func prepare(_ node: NodeID, restoring run: [UInt8]?) async throws {

@@ -7,17 +7,18 @@ internal import FoundationEssentials
 internal import Glibc
 internal import Synchronization
 
-/// Receives replicas and migrating VMs, and removes the copies that are no longer needed.
+/// Receives replicas and migrating VMs.
 final class IncomingCopies: Sendable {
     private let node: NodeContext
     private let machines: NodeMachines
+    private let nodes: Nodes
     private let artifacts: LocalArtifacts
     private let drivers: Drivers
     private let turns = Turns<MachineID>()
-    /// The copies that the last sweep found unneeded. A sender stores that it has a replica only after sending it.
-    private let doomed = Mutex<Set<MachineID>>([])
+    private let arrivals = Mutex<Set<MachineID>>([])
 
-    init(_ node: NodeContext, machines: NodeMachines, artifacts: LocalArtifacts, drivers: Drivers) {
+    init(_ node: NodeContext, machines: NodeMachines, nodes: Nodes, artifacts: LocalArtifacts, drivers: Drivers) {
+        self.nodes = nodes
         self.node = node
         self.machines = machines
         self.artifacts = artifacts
@@ -28,6 +29,8 @@ final class IncomingCopies: Sendable {
     func with<T: Sendable>(_ id: MachineID, _ body: (StoredCopy) async throws -> T) async throws -> T {
         try await turns.run(id) { try await body(StoredCopy(path: "\(node.layout.copies)/\(id)")) }
     }
+
+    func isInUse(_ id: MachineID) -> Bool { turns.isTaken(id) }
 
     func prepare(for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {
         if let run { try await drivers.checkRestorable(try JSONDecoder().decode(RunRecord.self, from: Data(run))) }
@@ -43,45 +46,41 @@ final class IncomingCopies: Sendable {
                 while try await next() != nil {}
                 return
             }
-            do {
-                try await node.pool.run {
-                    try removeTree(copy.staging)
-                    try makeFolder(copy.staging)
-                }
-                let manifest = try await stage(header, in: copy.staging, next)
-                try await check(header, from: sender)
-                try node.faults.reach("copy.staged")
-                try await node.pool.run { try copy.commit(manifest) }
-                doomed.withLock { _ = $0.remove(header.machine) }
-            } catch {
-                try await Task { try await node.pool.run { try removeTree(copy.staging) } }.value
-                throw error
-            }
+            try await store(header, in: copy, next) { try await check(header, from: sender) }
         }
     }
 
-    /// Removes the copies that this sweep and the last one found unneeded.
-    func sweep() async throws {
-        for name in try await node.pool.run({ [node] in try listStems(node.layout.copies) }) {
-            guard let id = MachineID(name), !turns.isTaken(id) else { continue }
-            try await with(id) { copy in
-                let machine = try await ifFound { try await machines.get(id) }
-                let holders = [machine?.status.node, machine?.status.replica?.node, machine?.pendingMigration?.target]
-                let wasDoomed = doomed.withLock { $0.remove(id) != nil }
-                // A daemon that died just after a live migration has left that one's staging directory.
-                try await node.pool.run { try copy.live.remove() }
-                guard !holders.contains(node.id) else { return }
-                guard wasDoomed else { return doomed.withLock { _ = $0.insert(id) } }
-                try await node.pool.run { try copy.remove() }
+    /// Replaces or changes a copy whose turn the caller has, unless `confirm` throws once all data is here.
+    func store(
+        _ header: CopyHeader, in copy: StoredCopy, _ next: () async throws -> CopyPart?,
+        confirm: () async throws -> Void
+    ) async throws {
+        do {
+            try await node.pool.run {
+                try removeTree(copy.staging)
+                try makeFolder(copy.staging)
             }
+            let manifest = try await stage(header, in: copy.staging, next)
+            try await confirm()
+            try node.faults.reach("copy.staged")
+            try await node.pool.run { try copy.commit(manifest) }
+            arrivals.withLock { _ = $0.insert(header.machine) }
+        } catch {
+            try await Task { try await node.pool.run { try removeTree(copy.staging) } }.value
+            throw error
         }
     }
+
+    /// Whether a copy has arrived since the last call.
+    func takeArrival(_ id: MachineID) -> Bool { arrivals.withLock { $0.remove(id) != nil } }
 
     /// A node that has lost the VM, or a replica that is late, must not replace the copy that the VM starts from.
     private func check(_ header: CopyHeader, from sender: NodeID) async throws {
         let machine = try await machines.get(header.machine)
         guard machine.status.node == sender, sender != node.id, machine.pendingMigration?.id ?? header.id == header.id
         else { throw CoveyError(.conflict, "vm \(machine.metadata.name) is moving, or has moved") }
+        // The replica elsewhere would be given up for one on a node that is being emptied.
+        if let holder = machine.replica?.node, holder != node.id { try await nodes.get(node.id).requireOpen() }
     }
 
     /// Writes a copy's files to a directory, and syncs them.

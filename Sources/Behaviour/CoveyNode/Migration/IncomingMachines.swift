@@ -7,6 +7,7 @@ internal import Synchronization
 
 /// This node as the target of other nodes' VMs. It also removes what failed transfers have left.
 final class IncomingMachines: MachineReceiver {
+    let sweep: CopySweep
     private let node: NodeContext
     private let copies: IncomingCopies
     private let runs: Runs
@@ -20,6 +21,7 @@ final class IncomingMachines: MachineReceiver {
     init(_ services: NodeServices, transfers: TransferController?) {
         (self.transfers, recorder) = (transfers, services.recorder)
         (node, copies, runs) = (services.node, services.incoming, services.host.repositories.runs)
+        sweep = CopySweep(services)
         incomingRun = { IncomingRun($0, services: services) }
     }
 
@@ -85,7 +87,7 @@ final class IncomingMachines: MachineReceiver {
             let isDue = mayHaveLeftovers.exchange(false, ordering: .relaxed)
             do {
                 if isDue { try await removeAbandoned() }
-                try await copies.sweep()
+                try await sweep.run()
             } catch {
                 try Task.checkCancellation()
                 if isDue { mayHaveLeftovers.store(true, ordering: .relaxed) }

@@ -90,7 +90,7 @@ final class LiveMigrationJob: MachineJob, PreplanHook, ReconcileHook {
     private func prepare(_ request: MigrationRequest, _ record: RunRecord) {
         attempt = Attempt(request: request)
         launch { [source] in
-            try await source.prepare(request.target, restoring: try record.encoded())
+            try await source.prepare(for: request, restoring: try record.encoded())
             return .prepared
         }
     }

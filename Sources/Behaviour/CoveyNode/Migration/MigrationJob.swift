@@ -81,7 +81,7 @@ final class MigrationJob: MachineJob, PlanHook, ReconcileHook {
             : request.keepsMemory && vm.run != nil ? vm.layout.runRecord(vm.id) : nil
         launch { [vm, source] in
             let run = try await vm.pool.run { try record.map { try readFile($0, limit: 1 << 20) } }
-            try await source.prepare(request.target, restoring: run)
+            try await source.prepare(for: request, restoring: run)
             try vm.faults.reach("migrate.prepared")
             return .prepared
         }

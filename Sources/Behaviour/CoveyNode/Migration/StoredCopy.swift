@@ -50,7 +50,8 @@ struct StoredCopy: Sendable {
         }
     }
 
-    private func complete() throws -> Manifest? {
+    /// The manifest of the complete copy; nil if there is none, or it lacks a file.
+    func complete() throws -> Manifest? {
         try Self.manifest(in: path).flatMap { $0.files.allSatisfy { fileExists("\(path)/\($0.name)") } ? $0 : nil }
     }
 

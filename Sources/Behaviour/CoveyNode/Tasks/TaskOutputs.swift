@@ -95,11 +95,24 @@ package struct TaskOutputs: Sendable {
         }
     }
 
+    /// Keeps the outputs of tasks that a restored store does not know, until ``limit`` needs their space.
+    func retainUnknown() async throws {
+        let ids = try await node.pool.run { [layout = node.layout] in
+            try listFolder(layout.tasks).compactMap { TaskID($0) }
+        }
+        for marker in try await tasks.missing(among: ids).map(retentionMarker) {
+            try await node.pool.run { _ = try openFile(marker, [.writeOnly, .create]) }
+        }
+    }
+
+    private func retentionMarker(_ task: TaskID) -> String { "\(node.layout.tasks)/\(task)/retained" }
+
     func sweep(limit: ByteCount = limit) async throws {
         let root = node.layout.tasks
         let ids = try await node.pool.run { try listFolder(root).compactMap { TaskID($0) } }
-        let missing = Set(try await tasks.missing(among: ids))
+        let unknown = try await tasks.missing(among: ids)
         try await node.pool.run {
+            let missing = Set(unknown.filter { !fileExists(retentionMarker($0)) })
             var used: Int64 = 0
             for id in ids.sorted(by: >) {
                 if !missing.contains(id) { used += Self.size(of: "\(root)/\(id)") }

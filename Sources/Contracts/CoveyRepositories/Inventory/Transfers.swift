@@ -1,10 +1,10 @@
 package import CoveyModel
 
-/// A request to move a volume, snapshot, image or kernel to another node.
+/// A request to move a volume, snapshot, image, kernel or replica to another node.
 package struct Transfer: Hashable, Codable, Sendable {
     /// Who acts next.
     package enum State: String, Codable, Sendable {
-        /// The source sends a volume or snapshot; the target fetches an image or kernel.
+        /// The source sends a volume, snapshot or replica; the target fetches an image or kernel.
         case requested
         /// The target installs the copy.
         case sent
@@ -51,8 +51,10 @@ package struct Transfers: Sendable {
     }
 
     /// The transfer of some data, if there is one.
-    package func get(_ id: String) async throws -> Transfer? {
-        try await core.store.get(KeySpace.transfer(id)).map { try Self.format.decode($0.value) }
+    package func get(_ id: String) async throws -> Transfer? { try await load(id)?.transfer }
+
+    func load(_ id: String) async throws -> (entry: StoreEntry, transfer: Transfer)? {
+        try await core.store.get(KeySpace.transfer(id)).map { ($0, try Self.format.decode($0.value)) }
     }
 
     /// All transfers that can be read.
@@ -84,13 +86,13 @@ package struct Transfers: Sendable {
     /// Removes a transfer that has not changed since it was read.
     package func remove(_ transfer: Transfer) async throws { try await replace(transfer, by: nil) }
 
-    /// Makes the target the owner. Errors: ``ErrorCode/conflict`` if the spec has changed since it was copied.
+    /// Makes the target the owner. Errors: ``ErrorCode/conflict`` if the spec has changed, or the target is closed.
     package func complete(_ transfer: Transfer) async throws {
         var next = transfer
         next.state = .arrived
         let (target, now) = (transfer.target, core.now())
         try await replace(transfer, by: next) { draft in
-            draft.compares.append(.exists(KeySpace.node(target)))
+            try await Nodes(core: core).requireOpen(target, &draft)
             switch transfer.kind {
             case .volume: try await update(Volume.self, transfer, &draft) { $0.move(to: target, at: now) }
             case .snapshot: try await update(Snapshot.self, transfer, &draft) { $0.node = target }
@@ -124,7 +126,7 @@ package struct Transfers: Sendable {
         try await table.replace(loaded, status: status, &draft)
     }
 
-    private func replace(
+    func replace(
         _ old: Transfer, by new: Transfer?, also: (inout Draft) async throws -> Void = { _ in }
     ) async throws {
         let key = KeySpace.transfer(old.id)

@@ -25,8 +25,11 @@ package struct NodeRemoval: Sendable {
     /// - Parameters:
     ///   - isSilent: Whether it can no longer finish deletions, which then count as done.
     ///   - ignored: The kinds of data that may stay.
-    package func check(isSilent: Bool, ignoring ignored: Set<DataKind> = []) async throws {
-        let (items, unreadable) = try await contents()
+    ///   - spared: The VMs that are about to fail over.
+    package func check(
+        isSilent: Bool, ignoring ignored: Set<DataKind> = [], sparing spared: Set<MachineID> = []
+    ) async throws {
+        let (items, unreadable) = try await contents(sparing: spared)
         let held =
             unreadable.map { "the unreadable record \($0.key)" }
             + items.filter { isLastCopy($0) && !ignored.contains($0.kind) && !(isSilent && isGivenUp($0)) }.map(\.text)
@@ -41,7 +44,17 @@ package struct NodeRemoval: Sendable {
             resource: ResourceReference("node", node.metadata.name))
     }
 
-    /// Removes the node after ``check(isSilent:ignoring:)``; it can be repeated after a failure.
+    /// Deletes the VMs of a lost and fenced node that do not fail over. Returns them as ``perform()`` does.
+    func releaseMachines(sparing spared: Set<MachineID>) async throws -> [String] {
+        for run in try await repositories.runs.list(id).items where !spared.contains(run.machine) {
+            try await repositories.runs.finish(id, run.machine, generation: run.generation)
+        }
+        let items = try await contents(sparing: spared).items.filter { $0.kind == .vm && isGivenUp($0) }
+        for item in items { try await release(item) }
+        return losses(among: items)
+    }
+
+    /// Removes the node after ``check(isSilent:ignoring:sparing:)``; it can be repeated after a failure.
     ///
     /// - Returns: What was lost with it, such as `volume data`.
     @discardableResult
@@ -79,15 +92,22 @@ package struct NodeRemoval: Sendable {
             for key in keys + own { draft.delete(key) }
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
-        return items.filter { isLastCopy($0) && !$0.isDeleting }.map { item in
+        return losses(among: items)
+    }
+
+    private func losses(among items: [Inventories.Content]) -> [String] {
+        items.filter { isLastCopy($0) && !$0.isDeleting }.map { item in
             item.text + (item.tenant == "\(Tenant.standard)" ? "" : " of tenant \(item.tenant)")
                 + (item.isRepeatable ? " (it is fetched from its source again)" : "")
         }
     }
 
     /// A copy on a silent node may be lost too, so it counts only if this node's is.
-    private func contents() async throws -> (items: [Inventories.Content], unreadable: [SetAside]) {
+    private func contents(sparing spared: Set<MachineID> = []) async throws -> (
+        items: [Inventories.Content], unreadable: [SetAside]
+    ) {
         var (items, unreadable) = try await repositories.inventories.contents(of: id)
+        items.removeAll { $0.kind == .vm && MachineID($0.id).map(spared.contains) == true }
         let present = try await repositories.nodes.present()
         for index in items.indices {
             let ready = items[index].otherHolders.filter(present.contains)

@@ -2,6 +2,8 @@ package import CoveyModel
 
 /// Moves a VM, its volumes and its operations to another node in one transaction, so that it always has exactly one.
 package struct Moves: Sendable {
+    enum Cause { case migration, failover, forcedFailover }
+
     let core: RepositoryCore
     private var table: ResourceTable<VirtualMachine> { ResourceTable(core: core) }
     private var placements: Placements { Placements(core: core) }
@@ -81,14 +83,33 @@ package struct Moves: Sendable {
             }
             var (status, draft) = (loaded.status, Draft())
             status.migrated = MigrationOutcome(request)
-            let (from, to) = try await rebind(&loaded, &status, attached, to: request.target, hasCopy: true, &draft)
+            let (from, to) = try await rebind(&loaded, &status, attached, to: request.target, for: .migration, &draft)
             try await table.tell([Happening(.migrated, "migrated from node \(from) to node \(to)")], loaded, &draft)
             return try await core.store.transact(draft.transaction).succeeded ? () : nil
         }
     }
 
+    /// Ends the migrations to a node. Their VMs continue where they are.
+    package func cancelMigrations(to node: NodeID, because error: CoveyError) async throws {
+        for machine in try await Machines(core).list().items {
+            guard let request = machine.pendingMigration, request.target == node else { continue }
+            _ = try await ifFound {
+                try await table.updateStatus(machine.metadata.id) { loaded, draft in
+                    if loaded.resource.pendingMigration == request { try table.wake(loaded, &draft) }
+                } change: { status in
+                    guard status.migrated == machine.status.migrated else { return }
+                    status.migrated = MigrationOutcome(request, error: error)
+                }
+            }
+        }
+    }
+
     /// Restarts a VM of a fenced node on another one. Returns false if the VM has changed, or its node has returned.
-    package func failOver(_ machine: VirtualMachine, to target: NodeID, after mark: Fencing.Mark) async throws -> Bool {
+    ///
+    /// - Parameter isForced: Whether the target gets it although it cannot run it now. The VM then waits there.
+    package func failOver(
+        _ machine: VirtualMachine, to target: NodeID, after mark: Fencing.Mark, isForced: Bool = false
+    ) async throws -> Bool {
         var loaded = try await table.load(machine.metadata.id)
         guard loaded.resource == machine, let source = machine.status.node else { return false }
         var (status, draft) = (loaded.status, Draft())
@@ -103,9 +124,13 @@ package struct Moves: Sendable {
         (loaded.record.spec.hold, loaded.record.spec.fork, loaded.record.spec.origin) = (nil, nil, nil)
         try await finishRuns(of: machine.metadata.id, on: source, &draft)
         let attached = try await movableVolumes(of: machine, mayGrow: true)
-        let (from, to) = try await rebind(&loaded, &status, attached, to: target, hasCopy: replica != nil, &draft)
-        let message =
+        let (from, to) = try await rebind(
+            &loaded, &status, attached, to: target, for: isForced ? .forcedFailover : .failover, &draft)
+        var message =
             "failed over from node \(from) to node \(to), and starts from \(machine.failoverSource(at: core.now()))"
+        if loaded.record.spec.ports != machine.spec.ports {
+            message += "; its published ports are taken there, and were removed"
+        }
         try await table.tell([Happening(.failover, message)], loaded, &draft)
         return try await core.store.transact(draft.transaction).succeeded
     }
@@ -140,18 +165,25 @@ package struct Moves: Sendable {
     /// - Parameter incoming: The run on the target that continues the VM, and has its uid slot already.
     func rebind(
         _ loaded: inout Loaded<VirtualMachine>, _ status: inout MachineStatus, _ volumes: [Loaded<Volume>],
-        to target: NodeID, hasCopy: Bool, incoming: Run? = nil, _ draft: inout Draft
+        to target: NodeID, for cause: Cause, incoming: Run? = nil, _ draft: inout Draft
     ) async throws -> (from: String, to: String) {
         let (source, nodes) = (try loaded.resource.boundNode(), Nodes(core: core))
         let name = try await nodes.get(target).metadata.name
-        draft.compares.append(.exists(KeySpace.node(target)))
+        let hasCopy = cause == .migration || loaded.resource.replica != nil
+        let replica =
+            cause == .migration ? try await Replicas(core: core).kept(by: loaded.resource, on: target, &draft) : nil
         draft.expect(loaded.specEntry)
         draft.delete(KeySpace.pending(loaded.record.id))
         try await Machines(core).unbind(loaded, from: source, &draft)
         let isPinned = loaded.record.spec.placement?.node != nil
         if isPinned { loaded.record.spec.placement?.node = name }
         loaded.record.spec.placement?.nodeID = isPinned ? target : nil
-        try await Machines(core).occupy(target, with: loaded.resource, &draft)
+        if cause == .forcedFailover {
+            try await park(&loaded, &status, on: target, &draft)
+        } else {
+            try await nodes.requireOpen(target, &draft)
+            try await Machines(core).occupy(target, with: loaded.resource, &draft)
+        }
         loaded.record.uidSlot = incoming?.incomingSlot
         if incoming == nil {
             loaded.record.uidSlot = try await Machines(core).takeSlot(
@@ -164,7 +196,10 @@ package struct Moves: Sendable {
             draft.replace(
                 volume.statusEntry, try Volume.statusFormat.encode(volume.status, over: volume.statusEntry.value))
         }
-        (status.node, status.replica, status.standby, status.diskLayers) = (target, nil, nil, nil)
+        status.node = target
+        status.replica = replica
+        status.standby = replica?.node
+        status.diskLayers = nil
         for type in [Condition.scheduled, Condition.replicated, Condition.standby] { status.conditions.clear(type) }
         if incoming == nil {
             status.bootID = nil
@@ -173,6 +208,23 @@ package struct Moves: Sendable {
         status.move = MachineMove(of: loaded.resource, at: core.now(), hasCopy: hasCopy, run: incoming?.generation)
         try await table.replace(loaded, status: status, &draft)
         return (try await nodes.name(of: source), name)
+    }
+
+    /// Binds a VM with only its disks reserved, and without a check of capacity or placement rules.
+    private func park(
+        _ loaded: inout Loaded<VirtualMachine>, _ status: inout MachineStatus, on node: NodeID, _ draft: inout Draft
+    ) async throws {
+        let ports = PortClaims(core)
+        draft.compares.append(.exists(KeySpace.node(node)))
+        if try await !ports.claimed(loaded.record.spec.ports, on: node).isEmpty {
+            loaded.record.spec.ports = []
+            status.show(loaded.record.spec)
+        }
+        let record = loaded.record
+        try await ports.change([], to: record.spec.ports, of: record.id, in: record.tenant, on: node, &draft)
+        try Reservations(core: core).put(Reservation(loaded.resource, isRunning: false), on: node, &draft)
+        let binding = BindingRecord(tenant: record.tenant, generation: record.generation)
+        draft.create(KeySpace.binding(node, record.id), try BindingRecord.format.encode(binding))
     }
 
     /// - Parameter mayGrow: Whether a resize may be unfinished. The VM's next start completes it.
@@ -194,5 +246,15 @@ package struct Moves: Sendable {
             found.append(volume)
         }
         return found
+    }
+}
+
+extension [VirtualMachine] {
+    /// The order in which the VMs of a lost node get capacity. A replica is on one node only, so its VM goes first.
+    package var inFailoverOrder: [VirtualMachine] {
+        func rank(_ machine: VirtualMachine) -> (Int, Int, MachineID) {
+            (-(machine.spec.placement?.priority ?? 0), machine.replica == nil ? 1 : 0, machine.metadata.id)
+        }
+        return sorted { rank($0) < rank($1) }
     }
 }

@@ -75,7 +75,7 @@ package struct Takeovers: Sendable {
         status.conditions.clear(Condition.fenced)
         change(&status)
         let (from, to) = try await moves.rebind(
-            &loaded, &status, attached, to: target, hasCopy: true, incoming: takeover.run, &draft)
+            &loaded, &status, attached, to: target, for: .migration, incoming: takeover.run, &draft)
         // The other nodes redirect its traffic at once.
         draft.operations.removeAll { $0 == .delete(KeySpace.endpoint(id)) }
         draft.put(KeySpace.endpoint(id), try Endpoint.format.encode(Endpoint(machine, on: target)))

@@ -30,15 +30,25 @@ extension Volumes {
     ///
     /// - Parameter generation: The run that it was unplugged from; nil where the machine has none that may use it.
     package func finishLeaving(_ id: VolumeID, _ machine: MachineID, unpluggedFrom generation: Int64?) async throws {
+        try await release(id, from: machine) { mount, status in
+            mount.leaving && (!status.mayUse(id) || status.runGeneration == generation)
+        }
+    }
+
+    /// Takes a volume from a VM whose node is lost, and so cannot unplug it.
+    func detachWithoutNode(_ id: VolumeID, from machine: MachineID) async throws {
+        try await release(id, from: machine) { _, _ in true }
+    }
+
+    private func release(
+        _ id: VolumeID, from machine: MachineID, if isDue: (VolumeMount, MachineStatus) -> Bool
+    ) async throws {
         _ = try await core.settle("detaching volume \(id)") { () async throws -> Bool? in
             var loaded = try await machines.load(machine)
-            guard let mount = loaded.record.spec.volumes.first(where: { $0.volumeID == id }), mount.leaving else {
-                return true
-            }
+            guard let mount = loaded.record.spec.volumes.first(where: { $0.volumeID == id }),
+                isDue(mount, loaded.status)
+            else { return true }
             var status = loaded.status
-            if status.mayUse(id) {
-                guard let generation, status.runGeneration == generation else { return true }
-            }
             if let slot = status.slot(of: id) { status.shape?.setSlot(slot, to: nil) }
             status.volumes.removeAll { $0 == id }
             var draft = Draft()

@@ -220,11 +220,11 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
         }
         if isLost, isSilent { try await context.repositories.restores.excuse(id) }
         try await context.repositories.restores.requireFinished()
-        let writes = isLost ? try await FailoverOverrides(context: context).evacuate(node) : []
+        let evacuated = isLost ? try await FailoverOverrides(context: context).evacuate(node) : []
         let removal = NodeRemoval(node, from: context.repositories, isLost: isLost)
         try await removal.check(isSilent: isSilent)
         try await host().removeMember(of: node)
-        return try await removal.perform() + writes
+        return try await evacuated + removal.perform()
     }
 
     /// The records of a joining host are replaced by the cluster's.

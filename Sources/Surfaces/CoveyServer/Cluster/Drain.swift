@@ -6,8 +6,6 @@ internal import CoveySystem
 struct Drain: Sendable {
     /// How long it waits for one thing.
     private static let limit = Duration.seconds(6 * 3600)
-    /// How long it waits for a replica that nothing is being done about.
-    private static let patience = Duration.seconds(30)
     /// It polls, since a wait depends on several records, on heartbeats and on the time.
     private static let pause = Duration.milliseconds(100)
 
@@ -19,6 +17,7 @@ struct Drain: Sendable {
     func run(report: (DrainStep) async throws -> Void) async throws {
         try await repositories.restores.requireFinished()
         try await repositories.nodes.update(id) { $0.spec.cordoned = true }
+        try await context.turnAwayArrivals(at: id, "node \(node.metadata.name) is being drained")
         var seen: Set<String> = []
         // Each kind is listed when its turn has come, since a VM takes its volumes along.
         while case let left = try await repositories.inventories.contents(of: id).items
@@ -29,7 +28,7 @@ struct Drain: Sendable {
                 var step = DrainStep(vm: item.name, tenant: item.tenant)
                 step.kind = kind == .vm ? nil : kind.rawValue
                 do {
-                    let target = try await move(item) { name in
+                    let target = try await moveToOpenNode(item) { name in
                         step.node = name
                         try await report(step)
                     }
@@ -45,6 +44,26 @@ struct Drain: Sendable {
         }
     }
 
+    /// Chooses another target if the first is drained or shut down meanwhile.
+    private func moveToOpenNode(_ item: Inventories.Content, begun: (String) async throws -> Void) async throws
+        -> NodeID?
+    {
+        var tried: [String] = []
+        while true {
+            let before = tried.count
+            do {
+                return try await move(item) { name in
+                    if !tried.contains(name) { tried.append(name) }
+                    try await begun(name)
+                }
+            } catch let error as CoveyError {
+                guard tried.count > before, let name = tried.last,
+                    try await ifFound({ try await repositories.nodes.get(named: name) })?.closure != nil
+                else { throw error }
+            }
+        }
+    }
+
     /// Returns where it has gone; nil if it has been deleted or moved meanwhile.
     private func move(_ item: Inventories.Content, begun: (String) async throws -> Void) async throws -> NodeID? {
         var preferred: NodeID?
@@ -54,7 +73,8 @@ struct Drain: Sendable {
                 let machine = try await ifFound({ try await repositories.machines.get(vm) }),
                 !machine.spec.deleting
             else { return nil }
-            return item.kind == .vm ? try await migrate(machine, begun) : try await awaitReplica(of: machine, begun)
+            if item.kind == .vm { return try await migrate(machine, begun) }
+            return try await ReplicaDeparture(context: context, node: id).wait(for: machine, within: Self.limit, begun)
         case .volume:
             guard let key = VolumeID(item.id),
                 let volume = try await ifFound({ try await repositories.volumes.get(key) })
@@ -83,7 +103,8 @@ struct Drain: Sendable {
     }
 
     private func migrate(_ machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws -> NodeID? {
-        guard machine.status.node == id else { return nil }
+        guard machine.status.node == id, let machine = try await awaitEarlierMigration(of: machine) else { return nil }
+        guard machine.status.node == id else { return machine.status.node }
         let asked = try await Migrations(context: context).request(machine, to: nil, mode: .auto, requestID: nil)
         try await begun(asked.node)
         guard let operation = asked.operation else { return nil }
@@ -96,6 +117,18 @@ struct Drain: Sendable {
             throw CoveyError(.unavailable, "the watch of the migration ended")
         }
         return asked.machine.spec.migration?.target
+    }
+
+    /// Returns the VM once it has no migration in flight; nil if it has been deleted.
+    private func awaitEarlierMigration(of machine: VirtualMachine) async throws -> VirtualMachine? {
+        try await withDeadline(Self.limit, "an earlier migration of vm \(machine.metadata.name)") {
+            while let current = try await ifFound({ try await repositories.machines.get(machine.metadata.id) }) {
+                if current.pendingMigration == nil || current.status.node != id { return current }
+                try await context.requireMember(id, toMove: "vm \(machine.metadata.name)")
+                try await Task.sleep(for: Self.pause)
+            }
+            return nil
+        }
     }
 
     private func transfer(
@@ -133,42 +166,6 @@ struct Drain: Sendable {
         return request.target
     }
 
-    /// The VM's own node makes a new replica once this one is cordoned.
-    private func awaitReplica(of machine: VirtualMachine, _ begun: (String) async throws -> Void) async throws
-        -> NodeID?
-    {
-        let (name, owner) = (machine.metadata.name, try machine.boundNode())
-        guard machine.status.replica?.node == id else { return machine.status.replica?.node }
-        try await context.requireMember(owner, toMove: "the replica of vm \(name)")
-        try ClusterFeature.inventory.require(on: [try await repositories.nodes.get(owner)])
-        do {
-            let target = try await repositories.target(for: machine, among: nil, from: context.settings.node)
-            try await begun(try await repositories.nodes.name(of: target))
-        } catch let error as CoveyError where error.code == .exhausted {
-            throw CoveyError(
-                .exhausted, "the replica of vm \(name) cannot move: \(error.message)",
-                remedy: "add or uncordon a node, or end the VM's replication with covey vm set")
-        }
-        return try await withDeadline(Self.limit, "the new replica of vm \(name)") {
-            var lastProgress = context.elapsed()
-            while let vm = try await ifFound({ try await repositories.machines.get(machine.metadata.id) }) {
-                guard vm.status.replica?.node == id else { return vm.status.replica?.node }
-                try await context.requireMember(try vm.boundNode(), toMove: "the replica of vm \(name)")
-                let failure = vm.status.conditions.first {
-                    $0.type == Condition.replicated && ErrorCode(rawValue: $0.reason) != nil
-                }
-                if failure == nil, ![.pending, .unknown].contains(vm.status.phase) { lastProgress = context.elapsed() }
-                guard context.elapsed() - lastProgress < Self.patience else {
-                    throw CoveyError(
-                        .failure, "vm \(name) gets no new replica: \(failure?.message ?? "it is \(vm.status.phase)")",
-                        remedy: "see covey vm inspect \(name)")
-                }
-                try await Task.sleep(for: Self.pause)
-            }
-            return nil
-        }
-    }
-
     /// The nodes that can take data: those without taints first, and then those with the most unreserved disk space.
     private func targets() async throws -> [Node] {
         func rank(_ node: Node) -> (Int, Int64) {
@@ -183,6 +180,16 @@ struct Drain: Sendable {
 }
 
 extension ServiceContext {
+    /// Ends the moves to a node that is being emptied. What they move stays where it is.
+    func turnAwayArrivals(at id: NodeID, _ reason: String) async throws {
+        let error = CoveyError(.conflict, reason, remedy: "choose another node")
+        try await repositories.moves.cancelMigrations(to: id, because: error)
+        for transfer in try await repositories.transfers.list().items
+        where transfer.target == id && transfer.state == .requested && transfer.kind != .replica {
+            try await repositories.transfers.fail(transfer, error)
+        }
+    }
+
     /// Errors: why nothing can be moved off a node.
     func requireMember(_ id: NodeID, toMove what: String) async throws {
         guard peers != nil else {

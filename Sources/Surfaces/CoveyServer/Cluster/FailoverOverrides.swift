@@ -29,39 +29,50 @@ struct FailoverOverrides {
         }
     }
 
-    /// Has the HA VMs of a host that is off fail over without the usual wait. Returns the writes that they lose.
+    /// Gives up the other VMs of a host that is off, and has its HA VMs fail over without the usual wait.
+    ///
+    /// - Returns: What was lost.
     func evacuate(_ node: Node) async throws -> [String] {
-        let (name, now) = (node.metadata.name, context.repositories.now())
-        let before = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
-        // The confirmation lifts these blocks, once the controller has seen it.
-        let wasConfirmed = try await fencing.marks()[node.metadata.id]?.isConfirmed == true
-        let lifted = before.filter { !wasConfirmed && $0.failoverObstacle(at: now)?.canBeOverridden == true }
-            .flatMap(\.status.conditions)
-        guard try await fencing.fence(node, terms: nil) else {
-            throw CoveyError(
-                .conflict, "node \(name) sends heartbeats, so its host is not off",
-                remedy: "move its VMs with covey node drain \(name), and remove it without --force")
-        }
-        var (stuck, left) = ([String](), [VirtualMachine]())
-        _ = try await poll {
-            left = try await context.repositories.moves.stranded(on: node.metadata.id, isConfirmed: true)
-            let blocks = left.map {
-                $0.status.conditions.first { $0.type == Condition.failoverBlocked && !lifted.contains($0) }?.message
-            }
-            stuck = zip(left, blocks).map { "vm \($0.metadata.name)\($1.map { " (\($0))" } ?? "")" }
-            return blocks.contains(nil) ? stuck : []
-        }
+        let name = node.metadata.name
+        let isRunning = CoveyError(
+            .conflict, "node \(name) sends heartbeats, so its host is not off",
+            remedy: "move its VMs with covey node drain \(name), and remove it without --force")
+        if try await context.repositories.nodes.present().contains(node.metadata.id) { throw isRunning }
+        let lostNode = LostNode(node, in: context.repositories)
+        try await lostNode.check()
+        let before = try await lostNode.survivors()
+        let now = context.repositories.now()
+        guard try await fencing.fence(node, terms: nil) else { throw isRunning }
+        var lost = try await lostNode.giveUpObstacles()
+        let left = try await awaitFailover(from: lostNode, ignoring: before.flatMap(\.status.conditions))
         let staying = Set(left.map(\.metadata.id))
-        let losses = before.filter { $0.spec.task == nil && !$0.hasFinalReplica && !staying.contains($0.metadata.id) }
+        lost += before.filter { $0.spec.task == nil && !$0.hasFinalReplica && !staying.contains($0.metadata.id) }
             .map { "writes of vm \($0.metadata.name), which starts from \($0.failoverSource(at: now))" }
-        guard stuck.isEmpty else {
-            // A repeat of the command no longer sees the VMs that have left.
-            let lost = losses.map { "; lost: \($0)" }.joined()
-            throw CoveyError(
-                .conflict, "cannot fail over \(stuck.prefix(5).joined(separator: ", "))\(lost)",
-                remedy: "make room on another node, or delete with covey rm -f; then repeat the command")
+        guard !left.isEmpty else { return lost }
+        let stuck = left.prefix(5).map {
+            "vm \($0.metadata.name)" + ($0.failoverBlock.map { " (\($0.message))" } ?? "")
         }
-        return losses
+        // A repeat of the command no longer sees what has been lost.
+        throw CoveyError(
+            .conflict, "cannot fail over \(stuck.joined(separator: ", "))" + lost.map { "; lost: \($0)" }.joined(),
+            remedy: left.contains { $0.replica != nil }
+                ? "its replica is kept; repeat the command when covey vm inspect shows another node"
+                : "add a node that can run it, or delete it with covey rm -f; then repeat the command")
+    }
+
+    /// Returns the VMs that have not left in time, or that no node can take.
+    ///
+    /// - Parameter old: Conditions from before the confirmation, which the controller may be about to lift.
+    private func awaitFailover(from node: LostNode, ignoring old: [Condition]) async throws -> [VirtualMachine] {
+        var left: [VirtualMachine] = []
+        _ = try await poll {
+            left = try await node.survivors()
+            return left.filter { machine in
+                guard let block = machine.failoverBlock, !old.contains(block) else { return true }
+                return machine.replica != nil || block.reason != ErrorCode.exhausted.rawValue
+            }.map(\.metadata.name)
+        }
+        return left
     }
 
     /// Repeats a check until nothing is pending or the time is up. Returns its last result.

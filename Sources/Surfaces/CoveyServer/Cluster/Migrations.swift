@@ -1,6 +1,5 @@
 internal import CoveyModel
 internal import CoveyRepositories
-internal import CoveyScheduler
 
 /// Requests the migration of a VM.
 struct Migrations {
@@ -27,7 +26,7 @@ struct Migrations {
         try await repositories.restores.requireFinished()
         try machine.checkMovable()
         try await repositories.moves.volumes(of: machine)
-        let target = try await repositories.target(for: machine, among: named, from: context.settings.node)
+        let target = try await MoveTargets(repositories, from: context.settings.node).migration(of: machine, to: named)
         let (mode, notLive) = try await resolve(mode, for: machine)
         let request = MigrationRequest(machine.metadata.id, to: target, mode: mode)
         let changed = try await repositories.machines.updateSpec(
@@ -59,19 +58,5 @@ struct Migrations {
             machine.status.driver ?? .qemu == .qemu ? .suspend : .cold,
             machine.status.phase == .running ? obstacle : nil
         )
-    }
-}
-
-extension Repositories {
-    /// The node that the scheduler would move a VM to, without preemption. Errors: ``ErrorCode/exhausted``.
-    func target(for machine: VirtualMachine, among only: NodeID?, from local: NodeID) async throws -> NodeID {
-        let (demand, view) = try await moves.demand(of: machine, for: only, in: try await placements.view(from: local))
-        var trial = Scheduler(view)
-        if case .place(let node) = trial.schedule(demand) { return node }
-        var verdicts = Scheduler(view).explain(demand)
-        if let only { verdicts = zip(verdicts, view.members).filter { $1.node.metadata.id == only }.map(\.0) }
-        throw CoveyError(
-            .exhausted, "no other node can run vm \(machine.metadata.name) (\(verdicts.summary))",
-            remedy: "see covey node ls", resource: ResourceReference("vm", machine.metadata.name))
     }
 }

@@ -21,10 +21,12 @@ package struct PeerMachines: MachinePeers {
         self.repositories = repositories
     }
 
-    package func choose(for machine: VirtualMachine, preferring preferred: NodeID?) async throws -> NodeID {
-        do { return try await repositories.target(for: machine, among: preferred, from: pool.local) } catch let error
-            as CoveyError where error.code == .exhausted && preferred != nil
-        { return try await repositories.target(for: machine, among: nil, from: pool.local) }
+    package func target(for machine: VirtualMachine) async throws -> NodeID {
+        try await MoveTargets(repositories, from: pool.local).migration(of: machine, to: nil)
+    }
+
+    package func standby(for machine: VirtualMachine) async throws -> (node: NodeID, shortage: CoveyError?) {
+        try await MoveTargets(repositories, from: pool.local).standby(for: machine)
     }
 
     package func prepare(_ node: NodeID, for machine: MachineID, restoring run: [UInt8]?) async throws -> Bool {

@@ -45,6 +45,7 @@ extension ServiceContext {
                 ? "it sends no heartbeats"
                 : node.spec.cordoned
                     ? "it is cordoned" : node.status.conditions.first { $0.type == Condition.schedulable }?.message
+            if trouble == nil, let block = machine.failoverBlock { return (Condition.failoverBlocked, block.message) }
             return trouble.map { ("NodeUnusable", "node \(node.metadata.name) has its replica, but \($0)") }
         }
         return machines.map { machine in

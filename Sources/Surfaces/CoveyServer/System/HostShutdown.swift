@@ -14,8 +14,6 @@ struct HostShutdown: Sendable {
     private static let margin = Duration.seconds(5)
     /// After this long without a response, the store counts as unavailable.
     private static let storeLimit = Duration.seconds(8)
-    /// Why a node that is shutting down takes no VMs. The start of its daemon clears the condition.
-    private static let reason = "ShuttingDown"
 
     let context: ServiceContext
     private var repositories: Repositories { context.repositories }
@@ -44,7 +42,9 @@ struct HostShutdown: Sendable {
     func cancel(report: Report) async throws {
         try await context.gateway.cancelShutdown(on: local)
         if context.peers != nil {
-            try await repositories.nodes.updateStatus(local) { $0.conditions.removeAll { $0.reason == Self.reason } }
+            try await repositories.nodes.updateStatus(local) {
+                $0.conditions.removeAll { $0.reason == Node.shuttingDown }
+            }
         }
         let held = try await machines().filter { $0.spec.hold != nil && !$0.spec.deleting }
         try await change(held) { $0.hold = nil }
@@ -55,6 +55,10 @@ struct HostShutdown: Sendable {
         // During a hold of the cluster no VM is to move, as when all hosts are shut down.
         let evacuates = context.peers == nil ? false : try await repositories.fencing.holdEnd() == nil
         if evacuates { try await refuseNewMachines() }
+        if context.peers != nil {
+            let name = try await repositories.nodes.name(of: local)
+            try await context.turnAwayArrivals(at: local, "node \(name) is shutting down")
+        }
         let (changes, wake) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
@@ -67,6 +71,24 @@ struct HostShutdown: Sendable {
                 }
             }
             try await follow(changes, boot: boot, evacuates: evacuates, limit, until: end, report)
+        }
+        if evacuates { try await awaitReplicas(until: end, report) }
+    }
+
+    /// Waits for other nodes to replace the replicas that are here, and reports the VMs for which they do not.
+    private func awaitReplicas(until end: Duration, _ report: Report) async throws {
+        let departure = ReplicaDeparture(context: context, node: local)
+        for machine in try await read({ try await repositories.machines.list().items })
+        where machine.replica?.node == local && !machine.spec.deleting {
+            do {
+                _ = try await departure.wait(for: machine, within: max(end - context.elapsed(), .milliseconds(1))) {
+                    _ in
+                }
+            } catch let error as CoveyError where error.code != .cancelled {
+                var outcome = MachineShutdown(machine, isDone: true)
+                outcome.warning = "its replica is on this host, so it cannot fail over meanwhile: \(error.message)"
+                try await report(outcome)
+            }
         }
     }
 
@@ -142,7 +164,7 @@ struct HostShutdown: Sendable {
 
     private func refuseNewMachines() async throws {
         let condition = Condition(
-            type: Condition.schedulable, state: .no, reason: Self.reason, message: "its host is shutting down",
+            type: Condition.schedulable, state: .no, reason: Node.shuttingDown, message: "its host is shutting down",
             since: repositories.now())
         try await repositories.nodes.updateStatus(local) { $0.conditions.set(condition) }
     }

@@ -1,0 +1,106 @@
+import CoveyModel
+import CoveySystem
+import Testing
+
+@Suite("A cluster keeps its data through restores, drains and lost hosts", .tags(.machine), .serialized)
+struct LongRestoreTests {
+    @Test("a backup is restored after a node has joined, and after one of its own has left")
+    func membership() async throws {
+        try await LocalCluster.with { cluster in
+            let a = cluster.a
+            let b = cluster.b
+            let c = cluster.c
+            let backup = "\(cluster.directory)/backup"
+            let token = try await a.succeed("cluster", "init", "-q", "--advertise", a.address).lines.joined()
+            try #require(try await b.join(token).code == 0)
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            try await a.succeed("vm", "create", "--name", "keep", "--ttl", "1h", "busybox")
+            try await a.succeed("vm", "set", "keep", "--ttl", "20s")
+            try await a.succeed("cluster", "backup", backup)
+            try await a.succeed("vm", "set", "keep", "--ttl", "none")
+            try await a.succeed("exec", "keep", "sh", "-c", "echo memory > /dev/shm/f; echo disk > /f")
+            try #require(
+                try await c.join(try await a.succeed("cluster", "token", "create", "-q").lines.joined()).code == 0)
+            try await cluster.awaitVoters(a)
+            try await a.succeed("vm", "migrate", "keep", "--to", "c")
+
+            try await restore(backup, on: [c, a, b])
+            try await cluster.awaitVoters(b)
+            try await expectSuspended(through: b)
+
+            try await b.succeed("node", "drain", "a")
+            try await b.succeed("node", "rm", "a")
+            try await awaitOneVoter(b)
+            try await restore(backup, on: [b, c])
+            try await awaitOneVoter(b)
+            try await expectSuspended(through: b)
+        }
+    }
+
+    @Test("a replicated VM survives the loss of the node that a drain has just moved it to, beside a shared volume")
+    func drainThenLoss() async throws {
+        try await LocalCluster.with { cluster in
+            let a = cluster.a
+            try await cluster.form()
+            try await a.succeed("kernel", "import", cluster.programs.kernelPackage)
+            for name in ["data", "ref"] { try await a.succeed("volume", "create", name, "--size", "128M") }
+            try await a.succeed(
+                "vm", "create", "--name", "db", "--ha", "--replicate", "5s", "--volume", "data:/data", "--volume",
+                "ref:/ref:ro", "busybox")
+            let fill = "dd if=/dev/urandom of=/data/f bs=1M count=48 2>/dev/null; sync; md5sum /data/f"
+            let sum = try await a.succeed("exec", "db", "sh", "-c", fill).text
+            try await a.awaitReplica(of: "db")
+
+            try await a.succeed("node", "drain", "a")
+            let moved = try await a.machine("db")
+            let first = try await a.owner(of: "db")
+            try await first.powerOff()
+            try await a.awaitRun(after: moved)
+            #expect(try await a.succeed("exec", "db", "md5sum", "/data/f").text == sum)
+
+            try await first.start()
+            try await cluster.awaitVoters(a)
+            try await a.succeed("node", "uncordon", "a")
+            try await a.awaitReplica(of: "db")
+            try await a.succeed("vm", "create", "--name", "reader", "--volume", "ref:/ref:ro", "busybox")
+            let shared = try await a.machine("db")
+            let second = try await a.owner(of: "db")
+            try await second.powerOff()
+            try await eventually("the node is silent") { try await a.status().nodes.contains { !$0.isReady } }
+            let removal = try await a.succeed("node", "rm", "--force", second.name)
+            #expect((removal.text + removal.error).contains("vm reader"), "\(removal)")
+            try await a.awaitRun(after: shared)
+            #expect(try await a.succeed("exec", "db", "md5sum", "/data/f").text == sum)
+        }
+    }
+
+    /// Restores on the first of the hosts.
+    private func restore(_ backup: String, on hosts: [LocalCluster.Host]) async throws {
+        for host in hosts { try await host.stop() }
+        let first = try #require(hosts.first)
+        let command = "\(first.cluster.programs.covey) cluster restore \(backup) --replace --root \(first.root)"
+        // The nodes count as present until their leases end.
+        try await eventually("the backup is restored", within: .seconds(120)) {
+            try await first.shell(command).code == 0
+        }
+        for host in hosts { try await host.start() }
+    }
+
+    private func awaitOneVoter(_ host: LocalCluster.Host) async throws {
+        try await eventually("two nodes are ready, and one of them votes", within: .seconds(240)) {
+            guard try await host.run("cluster", "status").code == 0 else { return false }
+            let nodes = try await host.status().nodes
+            return nodes.count == 2 && nodes.allSatisfy(\.isReady) && nodes.count(where: \.status.voter) == 1
+        }
+    }
+
+    private func expectSuspended(through host: LocalCluster.Host) async throws {
+        try await eventually("the old TTL has suspended the VM", within: .seconds(240)) {
+            let status = try await host.machine("keep").status
+            return status.phase == .stopped && status.suspended != nil
+        }
+        try await host.succeed("vm", "start", "keep")
+        #expect(try await host.owner(of: "keep").name == "c")
+        #expect(try await host.succeed("exec", "keep", "cat", "/dev/shm/f", "/f").lines == ["memory", "disk"])
+    }
+}
