@@ -107,9 +107,13 @@ import Testing
             #expect(try readFile(root) == [1, 2, 3, 4])
             try await send("2", on: "1", from: a, change + [.end])
             #expect(try readFile(root) == [1, 0, 3, 7, 8, 0])
-            try await #require(pair.b.current).copySweep.run()
+            let sweep = try #require(pair.b.current).copySweep
+            for _ in 0..<2 { try await sweep.run() }
+            #expect(fileExists(root), "its VM's node is silent")
+            _ = try await pair.a.repositories.store.transact(Transaction(success: [.put("presence/\(a)", [])]))
+            try await sweep.run()
             #expect(fileExists(root))
-            try await #require(pair.b.current).copySweep.run()
+            try await sweep.run()
             #expect(try listFolder(pair.b.layout.copies) == [])
         }
     }
