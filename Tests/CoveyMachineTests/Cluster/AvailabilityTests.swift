@@ -65,6 +65,13 @@ struct AvailabilityTests {
 
     /// Moves db from c to a.
     private func drainInBrowser(_ cluster: LocalCluster) async throws {
+        let a = cluster.a
+        let b = try #require(try await a.status().nodes.first { $0.metadata.name == "b" }).metadata.id
+        try await a.succeed("node", "cordon", "a")
+        try await eventually("the replica is on b", within: .seconds(240)) {
+            try await a.machine("db").status.replica?.node == b
+        }
+        try await a.succeed("node", "uncordon", "a")
         let outcome = try await runProgram(
             "\(Programs.checkout)/scripts/local-cluster",
             ["in", cluster.directory, "a"] + WebConsoleTests.command("drain.py"),
