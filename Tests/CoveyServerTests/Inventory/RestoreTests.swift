@@ -377,10 +377,11 @@ struct RestoreTests {
                 records.volumes.requestGrowth(volume, to: .mebibytes(1), node: a.id, requestID: "grow").operation)
             _ = try await records.volumes.attach(volume, to: attached, as: VolumeMount(volume: "data", path: "/data"))
             try await until { try !a.agent.node.notes.read(.vm, "\(attached)").mounts.isEmpty }
-            let pid = try await records.machines.get(restarted).status.pid
+            let before = try await records.machines.get(restarted).status
             try await cluster.restore(backup)
 
-            #expect(try await cluster.wait(restarted) { $0.status.phase == .running }.status.pid == pid)
+            let adopted = try await cluster.wait(restarted) { $0.status.phase == .running }.status
+            #expect(adopted.pid == before.pid && adopted.shape == before.shape)
             try await cluster.wait(suspended) { $0.status.phase == .running }
             #expect(cluster.boots(of: restarted) == 2 && cluster.boots(of: suspended) == 1)
             // The volume is free according to the records, so the VMM that had it must be gone.

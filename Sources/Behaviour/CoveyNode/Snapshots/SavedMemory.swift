@@ -33,6 +33,8 @@ struct SavedMemory: Sendable {
             runGeneration: plan.runGeneration, spec: machine.spec, tools: plan.disks[1].path, driver: handle.driver,
             vmmVersion: handle.vmmVersion, accelerator: plan.accelerator, processor: processor)
         record.template = template
+        // A restored store learns the devices of a newer run from here.
+        record.shape = machine.status.shape
         if plan.accelerator == .kvm { record.hidesNesting = !plan.nestedVirtualization }
         try await vm.pool.run { [record, boots = plan.state == nil] in
             try record.write(to: vm.layout.runRecord(vm.id))

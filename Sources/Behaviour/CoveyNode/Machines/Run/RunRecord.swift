@@ -25,7 +25,7 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var hidesNesting: Bool?
     /// The volumes that the run had when its memory was kept, and what was plugged in where.
     package var volumes: [VolumeID]?
-    /// What the run had of what its VMM was started with, when its memory was kept.
+    /// The VMM's devices when its memory was saved, or else at its start; nil if release 0.2.0 or older started it.
     package var shape: MachineShape?
     /// The template that its memory is shared with; nil is a memory of its own.
     package var template: TemplateID?
