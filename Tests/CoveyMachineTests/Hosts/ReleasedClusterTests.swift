@@ -31,11 +31,16 @@ struct ReleasedClusterTests {
         try await expectTokens(host)
         try await expectTaskOutput(host)
 
-        try await host.succeed("token", "rm", "ci", "--tenant", "team")
+        try await host.succeed("task", "rm", "yearly", "--tenant", "team")
         try await host.stopDaemon()
         let backup = "\(host.folder)/backup"
         let restored = try await runInside(host, ["cluster", "restore", backup, "--root", host.root, "--replace"])
         try #require(restored.code == 0, "\(restored)")
+        // That store has kept its own tokens, but an empty one gets the backup's.
+        let empty = "\(host.folder)/empty"
+        let filled = try await runInside(host, ["system", "restore", backup, "--root", empty])
+        #expect(filled.code == 0, "\(filled)")
+        try await runScript(#"grep -rq access/of/team/token/ci "$1"; rm -r "$1""#, empty)
         try await host.start()
         try await expectRecordedOutput(host)
         try await expectTokens(host)
