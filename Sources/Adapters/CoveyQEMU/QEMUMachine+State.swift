@@ -55,7 +55,7 @@ extension QEMUMachine: TemplateVMM {
     }
 
     /// Stops the CPUs, flushes the disks, and writes the devices. Disks are given up, so that others can have them before
-    /// this process has ended; those of a machine that stood still already may be, and QEMU dies of a second time.
+    /// this process has ended; a paused VM's may have been given up already, and QEMU aborts if that is repeated.
     private func stop() async throws -> [UInt8] {
         let runs = try await status() == "running"
         try await client.execute("stop")

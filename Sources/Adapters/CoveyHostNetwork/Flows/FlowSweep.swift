@@ -3,7 +3,7 @@ internal import CoveyNetwork
 internal import CoveySystem
 internal import Synchronization
 
-/// Deletes the flows that ``FlowRules`` finds stale, so that their next packets are judged and translated anew.
+/// Deletes the flows that ``FlowRules`` finds stale, so that their next packets are filtered and translated again.
 ///
 /// All calls block. A failure keeps no VM from starting: it is reported in ``problems``, and the work is repeated.
 final class FlowSweep: Sendable {

@@ -125,6 +125,7 @@ struct Drain: Sendable {
             while let current = try await ifFound({ try await repositories.machines.get(machine.metadata.id) }) {
                 if current.pendingMigration == nil || current.status.node != id { return current }
                 try await context.requireMember(id, toMove: "vm \(machine.metadata.name)")
+                // A watch of the VM would not show that its node has fallen silent.
                 try await Task.sleep(for: Self.pause)
             }
             return nil

@@ -6,6 +6,7 @@ internal import CoveySystem
 struct ReplicaDeparture: Sendable {
     /// How long it waits for a replica that nothing is being done about.
     private static let patience = Duration.seconds(30)
+    /// It polls, since the wait depends on the VM's record, on its node's heartbeats and on the time.
     private static let pause = Duration.milliseconds(100)
 
     let context: ServiceContext
