@@ -101,7 +101,11 @@ package struct TaskOutputs: Sendable {
             try listFolder(layout.tasks).compactMap { TaskID($0) }
         }
         for marker in try await tasks.missing(among: ids).map(retentionMarker) {
-            try await node.pool.run { _ = try openFile(marker, [.writeOnly, .create]) }
+            // A full disk must not keep the node agent from starting.
+            do { try await node.pool.run { _ = try openFile(marker, [.writeOnly, .create]) } } catch {
+                try Task.checkCancellation()
+                node.logger.warning("cannot keep the output of an unknown task", metadata: ["error": "\(error)"])
+            }
         }
     }
 
