@@ -147,6 +147,7 @@ let adapters: [Target] = [
     module("CoveyGuestChannel", ["CoveyGuestProtocol", "CoveyModel", "CoveySystem"]),
     module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
     module("CoveyDNS", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyRestic", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem"]),
 ]
 
@@ -239,7 +240,7 @@ let assembly: [Target] = [
             "CoveyCatalogs",
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
-            "CoveyShares", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
+            "CoveyShares", "CoveyRestic", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
             "CoveyAPI", "CoveyFirecracker", "CoveyHTTP",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
@@ -305,6 +306,7 @@ let suites: [Target] = [
     tests("CoveyModelTests", ["CoveyModel", "CoveyTesting"]),
     tests("CoveySystemTests", ["CoveySystem", "CoveyModel"]),
     tests("CoveyStacksTests", ["CoveyStacks", "CoveyModel"]),
+    tests("CoveyResticTests", ["CoveyRestic", "CoveyStorage", "CoveyModel", "CoveySystem", "CoveyTesting"]),
     tests("CoveySharesTests", ["CoveyShares", "CoveyVMM", "CoveyModel", "CoveySystem"]),
     tests("CoveyArchiveTests", ["CoveyArchive", "CoveySystem", "CoveyModel", "CoveyTesting", subprocess]),
     tests("CoveyStoreTests", ["CoveyRepositories", "CoveyStore", "CoveyTesting", "CoveyModel"]),

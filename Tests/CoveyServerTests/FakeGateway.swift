@@ -247,6 +247,10 @@ final class FakeGateway: NodeGateway {
         (snapshot, CoveyError(.unsupported, "another processor"))
     }
 
+    func backups(on node: NodeID) throws -> any BackupGateway {
+        throw CoveyError(.unsupported, "this node has no backup engine")
+    }
+
     func forget(on node: NodeID, access token: String) async throws {
         state.withLock { _ = $0.kept.removeValue(forKey: token) }
     }

@@ -31,6 +31,10 @@ tests:
         values: 60x121
       - series: covey_vm_unprotected{job="covey",instance="a",tenant="default",vm="db"}
         values: 0x60 1x60
+      - series: covey_backup_failed{job="covey",instance="a",tenant="default",vm="db"}
+        values: 0x60 1x60
+      - series: covey_backup_overdue{job="covey",instance="a",tenant="default",vm="db"}
+        values: 0x60 1x60
       - series: covey_quota_usage{job="covey",instance="a",item="vms"}
         values: 9x60 10x60
       - series: covey_quota_limit{job="covey",instance="a",item="vms"}
@@ -61,6 +65,8 @@ tests:
           - {labels: '{alertname="CoveyFailover"}', value: 1}
           - {labels: '{alertname="CoveyReplicaStale"}', value: 1}
           - {labels: '{alertname="CoveyVMUnprotected"}', value: 1}
+          - {labels: '{alertname="CoveyBackupFailed"}', value: 1}
+          - {labels: '{alertname="CoveyBackupOverdue"}', value: 1}
           - {labels: '{alertname="CoveyQuotaAlmostUsed"}', value: 1}
           - {labels: '{alertname="CoveyTaskAttemptsLost"}', value: 1}
           - {labels: '{alertname="CoveyAPIErrors"}', value: 1}

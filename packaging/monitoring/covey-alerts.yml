@@ -69,6 +69,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The HA VM {{ $labels.tenant }}/{{ $labels.vm }} cannot fail over. See covey cluster status.
+      - alert: CoveyBackupFailed
+        expr: max by (job, tenant, vm) (covey_backup_failed) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of {{ $labels.tenant }}/{{ $labels.vm }} failed. See covey vm inspect.
+      - alert: CoveyBackupOverdue
+        expr: max by (job, tenant, vm) (covey_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The scheduled backup of {{ $labels.tenant }}/{{ $labels.vm }} is overdue. See covey vm inspect.
       - alert: CoveyQuotaAlmostUsed
         expr: max by (job, tenant, item) (covey_quota_usage / (covey_quota_limit > 0)) > 0.9
         for: 15m

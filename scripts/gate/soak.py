@@ -16,6 +16,7 @@ SOAK = {"COVEY_SOAK": "1"}
 # Tests that run with COVEY_SOAK, which raises the counts of some.
 LONG_SHARDS = {
     "availability": r"\.LongAvailabilityTests/",
+    "backups": r"\.LongBackupTests/",
     "cluster": r"\.(LongAddress|LongCluster|LongQuota|OwnCluster|TwoDaemons)Tests/",
     "debian13": r"\.LongDebian13Tests/",
     "docker": r"\.LongDockerTests/",

@@ -12,6 +12,19 @@ struct BlockJobs: Sendable {
 
     func job(_ index: Int) -> String { "\(target(index))-job" }
 
+    /// A backup of a disk to a target node, as an action of a transaction.
+    ///
+    /// QEMU puts a filter node on top of the disk while the job runs. Its name tells the disk's node.
+    func backup(of disk: GuestDisk, _ index: Int, changesIn bitmap: String? = nil) -> JSONValue {
+        var options: [String: JSONValue] = [
+            "job-id": .string(job(index)), "device": .string(disk.node), "target": .string(target(index)),
+            "sync": .string(bitmap == nil ? "full" : "incremental"), "auto-dismiss": .bool(false),
+            "filter-node-name": .string("\(disk.node)\(GuestDisk.filterSeparator)\(prefix)"),
+        ]
+        options["bitmap"] = bitmap.map(JSONValue.string)
+        return .object(["type": .string("blockdev-backup"), "data": .object(options)])
+    }
+
     func list() async throws -> [JSONValue] {
         try await client.list("query-jobs").filter { $0["id"]?.text?.hasPrefix(prefix) == true }
     }
@@ -60,6 +73,9 @@ struct BlockJobs: Sendable {
 
 /// A disk of the guest, as QEMU reports it.
 struct GuestDisk: Sendable {
+    /// Follows the disk's node in the name of a backup job's filter.
+    fileprivate static let filterSeparator: Character = "."
+
     let serial: String
     let node: String
     let size: Int64
@@ -70,21 +86,32 @@ struct GuestDisk: Sendable {
 extension QMPClient {
     func disks() async throws -> [GuestDisk] {
         var disks: [GuestDisk] = []
+        let nodes = try await list("query-named-block-nodes", .object(["flat": .bool(true)]))
         for device in try await list("query-block") {
             guard let path = device["qdev"]?.text, let medium = device["inserted"],
-                let node = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole
+                let top = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole
             else { continue }
             let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
             let serial = try await execute(
                 "qom-get", .object(["path": .string(absolute), "property": .string("serial")]))
+            let node = String(top.prefix { $0 != GuestDisk.filterSeparator })
+            let facts = nodes.first { $0["node-name"]?.text == node }
             var bitmaps: [String] = []
-            if case .array(let all)? = medium["dirty-bitmaps"] { bitmaps = all.compactMap { $0["name"]?.text } }
+            if case .array(let all)? = facts?["dirty-bitmaps"] { bitmaps = all.compactMap { $0["name"]?.text } }
             disks.append(
                 GuestDisk(
                     serial: serial.text ?? "", node: node, size: size, isWritable: medium["ro"] != .bool(true),
                     bitmaps: bitmaps))
         }
         return disks
+    }
+
+    /// Closes the descriptor sets in a range. A set that a node still uses disappears with that.
+    func removeDescriptorSets(in range: some RangeExpression<Int64> & Sendable) async throws {
+        for set in try await list("query-fdsets").compactMap({ $0["fdset-id"]?.whole }) where range.contains(set) {
+            // It may have disappeared since it was listed.
+            _ = try? await execute("remove-fd", .object(["fdset-id": .integer(set)]))
+        }
     }
 
     /// The disks with these serial numbers, in their order. Errors: ``ErrorCode/notFound``.

@@ -41,21 +41,11 @@ extension QEMUMachine: BackupVMM {
 
     package func abortCapture() async throws {
         try await backups.remove()
-        for set in try await client.list("query-fdsets").compactMap({ $0["fdset-id"]?.whole })
-        where set >= Self.firstBackupSet {
-            // A set disappears by itself with its last user.
-            _ = try? await client.execute("remove-fd", .object(["fdset-id": .integer(set)]))
-        }
+        try await client.removeDescriptorSets(in: Self.firstBackupSet...)
     }
 
     private func actions(from disk: GuestDisk, _ index: Int, _ isIncremental: Bool) -> [JSONValue] {
-        var job: [String: JSONValue] = [
-            "job-id": .string(backups.job(index)), "device": .string(disk.node),
-            "target": .string(backups.target(index)),
-            "sync": .string(isIncremental ? "incremental" : "full"), "auto-dismiss": .bool(false),
-        ]
-        if isIncremental { job["bitmap"] = .string(Self.backup) }
-        let copy = JSONValue.object(["type": .string("blockdev-backup"), "data": .object(job)])
+        let copy = backups.backup(of: disk, index, changesIn: isIncremental ? Self.backup : nil)
         let reset = JSONValue.object([
             "type": .string("block-dirty-bitmap-\(disk.bitmaps.contains(Self.backup) ? "clear" : "add")"),
             "data": .object(["node": .string(disk.node), "name": .string(Self.backup)]),

@@ -21,13 +21,16 @@ struct Qcow2Capture: DiskCapture {
     private var tableEntries: Int64 { (size + Self.span - 1) / Self.span }
 
     /// Creates it empty, without a backing file. Blocks.
-    func create() throws -> SharedDescriptor {
+    ///
+    /// - Parameter hasDataFile: Whether its data goes to another file, so that it cannot be read here.
+    func create(hasDataFile: Bool = false) throws -> SharedDescriptor {
         func bytes(_ value: some FixedWidthInteger) -> [UInt8] { withUnsafeBytes(of: value.bigEndian) { Array($0) } }
         let clusters = 3 + (tableEntries * 8 + Self.cluster - 1) / Self.cluster
         let header = [
             bytes(UInt32(0x5146_49FB)), bytes(UInt32(3)), [UInt8](repeating: 0, count: 12), bytes(UInt32(16)),
             bytes(size), bytes(UInt32(0)), bytes(UInt32(tableEntries)), bytes(Self.tableOffset), bytes(Self.cluster),
-            bytes(UInt32(1)), [UInt8](repeating: 0, count: 36), bytes(UInt32(4)), bytes(UInt32(104)),
+            bytes(UInt32(1)), [UInt8](repeating: 0, count: 12), bytes(UInt64(hasDataFile ? 1 << 2 : 0)),
+            [UInt8](repeating: 0, count: 16), bytes(UInt32(4)), bytes(UInt32(104)),
         ]
         try removeFile(path)
         let file = try openFile(path, [.readWrite, .create, .exclusive])

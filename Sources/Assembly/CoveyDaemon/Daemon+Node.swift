@@ -13,6 +13,7 @@ internal import CoveyNode
 internal import CoveyQEMU
 internal import CoveyRegistry
 internal import CoveyRepositories
+internal import CoveyRestic
 internal import CoveyRootDisks
 internal import CoveyServer
 internal import CoveyShares
@@ -77,6 +78,7 @@ extension Daemon {
                     .current, folder: needs.folder, files: needs.files, hasInterfaces: needs.hasInterfaces)
             })
         machineHost.settings.defaultMachine = defaultMachine(hasNetwork: await networking.host.facts().available)
+        machineHost.backups = Restic(scratch: paths.layout.uploads)
         machineHost.reserve = paths.reserve
         machineHost.diskLeft = { try [paths.machines, paths.volumes].map(freeSpace).reduce(ByteCount(.max), min) }
         machineHost.settings.address = address

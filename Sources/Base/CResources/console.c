@@ -106,6 +106,9 @@ static const covey_text_file files[] = {
     {"views/audit.js", (const char *)(const unsigned char[]){
 #embed "console/views/audit.js" suffix(, 0)
     }},
+    {"views/backups.js", (const char *)(const unsigned char[]){
+#embed "console/views/backups.js" suffix(, 0)
+    }},
     {"views/events.js", (const char *)(const unsigned char[]){
 #embed "console/views/events.js" suffix(, 0)
     }},

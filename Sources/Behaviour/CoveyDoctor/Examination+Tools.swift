@@ -32,6 +32,10 @@ extension Examination {
             ToolNeed(name: "apt-get", package: "apt", state: .warning, purpose: "kernel import debian"),
             ToolNeed(name: "mmdebstrap", package: "mmdebstrap", state: .warning, purpose: "image build debian"),
             ToolNeed(name: "busybox", package: "busybox-static", state: .warning, purpose: "the busybox image"),
+            // The first that compresses.
+            ToolNeed(
+                name: "restic", package: "restic", state: .warning, purpose: "backups", versionFlag: "version",
+                oldest: [0, 14]),
         ]
         if root.hasNetworks {
             // The first whose JSON can be read and written.

@@ -22,4 +22,16 @@ package protocol BackupVMM: RunningVMM {
 
     /// Ends whatever an interrupted capture has left in the VMM. Idempotent.
     func abortCapture() async throws
+
+    /// Copies disks to new sparse raw files, while the guest keeps running. It can run beside a capture.
+    ///
+    /// - Parameters:
+    ///   - disks: Each disk's serial number, and the path of its copy. The copies are not synced.
+    ///   - progress: Gets the position in the disks and their total size, holes included.
+    func copy(
+        _ disks: [(serial: String, path: String)], progress: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
+    ) async throws
+
+    /// Ends whatever an interrupted copy has left in the VMM. Idempotent.
+    func abortCopy() async throws
 }

@@ -122,8 +122,8 @@ struct RootCommand: AsyncParsableCommand {
                     name: "Resource",
                     subcommands: [
                         VMCommand.self, ImageCommand.self, KernelCommand.self, RegistryCommand.self, VolumeCommand.self,
-                        NetworkCommand.self, SnapshotCommand.self, PoolCommand.self, TaskCommand.self,
-                        WorkspaceCommand.self,
+                        NetworkCommand.self, SnapshotCommand.self, BackupCommand.self, PoolCommand.self,
+                        TaskCommand.self, WorkspaceCommand.self,
                     ]),
                 CommandGroup(name: "Stack", subcommands: [ApplyCommand.self, ExportCommand.self]),
                 CommandGroup(name: "Cluster", subcommands: [ClusterCommand.self, NodeCommand.self]),

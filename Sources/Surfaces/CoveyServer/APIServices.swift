@@ -40,8 +40,9 @@ struct ServiceDeclaration: Sendable {
 /// The services of the public API.
 package enum APIServices {
     static let all: [any APIService.Type] = [
-        VirtualMachineService.self, AuthService.self, CatalogService.self, ClusterService.self, ConsoleService.self,
-        EventService.self, FileService.self, ImageService.self, KernelService.self, MonitoringService.self,
+        VirtualMachineService.self, AuthService.self, BackupService.self, CatalogService.self, ClusterService.self,
+        ConsoleService.self, EventService.self, FileService.self, ImageService.self, KernelService.self,
+        MonitoringService.self,
         NetworkService.self,
         NodeService.self, OperationService.self, PoolService.self, RegistryService.self, RoleService.self,
         ShellService.self, SnapshotService.self, StreamService.self, SystemService.self, TaskService.self,

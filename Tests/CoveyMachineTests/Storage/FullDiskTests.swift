@@ -13,7 +13,7 @@ struct FullDiskTests {
         "kernel rm": [],
     ]
     /// Deleting verbs that free nothing on a single host's disk.
-    private static let elsewhere = ["cluster token rm", "node rm", "context rm"]
+    private static let elsewhere = ["cluster token rm", "node rm", "context rm", "backup rm", "backup store rm"]
 
     @Test("every deleting verb is tried on a full disk")
     func table() throws {

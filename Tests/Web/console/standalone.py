@@ -15,7 +15,9 @@ from browser import MARKUP, BrowserTest, Console, covey, covey_json, eventually,
 from playwright.sync_api import expect
 from slow_registry import SlowRegistry
 
-WORKLOAD_VIEWS = ["Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Events", "Quotas"]
+WORKLOAD_VIEWS = [
+    "Overview", "VMs", "Tasks", "Pools", "Images", "Volumes", "Networks", "Snapshots", "Backups", "Events", "Quotas",
+]
 
 
 class Standalone(BrowserTest):

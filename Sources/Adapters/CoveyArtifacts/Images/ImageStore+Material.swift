@@ -43,7 +43,7 @@ extension ImageStore {
         _ path: String, _ name: String, _ choices: ImageChoices, _ target: String, _ staging: String,
         _ progress: @escaping ProgressHandler
     ) async throws -> MadeImage? {
-        guard let layers else { return nil }
+        guard let layers, choices.restored == nil else { return nil }
         do {
             let made = try await LayeredImage(layers: layers, pool: pool).make(
                 target, in: staging, archive: path, name: name, layerConfiguration: choices.layerConfiguration, progress

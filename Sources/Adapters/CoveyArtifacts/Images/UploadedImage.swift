@@ -70,9 +70,19 @@ struct UploadedImage {
         _ target: String, of file: String, name: String, _ choices: ImageChoices, in staging: String,
         _ progress: @escaping ProgressHandler
     ) async throws -> ImageConfiguration {
-        try await place(file, at: target, name, in: staging, progress)
+        if choices.restored == nil {
+            try await place(file, at: target, name, in: staging, progress)
+        } else {
+            // A guest can make its disk begin like any other format.
+            try await link(file, to: target)
+        }
         progress("check", nil, nil, nil)
-        try await FileSystemCheck(subject: name, pool: pool).run(target)
+        do { try await FileSystemCheck(subject: name, pool: pool).run(target) } catch let error as CoveyError
+            where error.code == .corrupt && choices.restored != nil
+        {
+            // The VM ran with this damage, and the backup may be the only copy of its data.
+        }
+        if let configuration = choices.restored { return configuration }
         return try await RootConfiguration.find(in: Ext4Reader(target, pool: pool), choices, subject: name)
     }
 
@@ -81,13 +91,7 @@ struct UploadedImage {
     ) async throws {
         progress("convert", nil, nil, nil)
         switch try await look(file, name) {
-        case .fileSystem:
-            try await pool.run { _ in
-                // One content under two names until the upload goes; where it lies on another file system, a copy.
-                if Glibc.link(file, target) == 0 { return }
-                guard errno == EXDEV else { throw SystemError("link", target) }
-                try SparseCopy.file(file, to: target)
-            }
+        case .fileSystem: try await link(file, to: target)
         case .qcow2(let header):
             try header.requireAlone(name)
             guard header.size <= UploadedImage.largest else { throw tooLarge(name) }
@@ -100,6 +104,15 @@ struct UploadedImage {
         case .partitioned(let table): try await takeRoot(of: table, file, target, name)
         case .compressed: try await unpack(file, at: target, name, in: staging, progress)
         case .archive: try await unpackTree(file, at: target, name, in: staging, progress)
+        }
+    }
+
+    /// One content under two names until the upload goes; where it lies on another file system, a copy.
+    private func link(_ file: String, to target: String) async throws {
+        try await pool.run { _ in
+            if Glibc.link(file, target) == 0 { return }
+            guard errno == EXDEV else { throw SystemError("link", target) }
+            try SparseCopy.file(file, to: target)
         }
     }
 

@@ -29,7 +29,10 @@ extension KernelStore {
             tree = modules
         }
         progress("kernel", nil, nil, nil)
-        let moduleTree = tree
+        // A backup has a kernel's modules as its tools disk.
+        let toolsDisk = try await pool.run { [tree] _ in try tree.flatMap { try Self.isFileSystem($0) ? $0 : nil } }
+        if let toolsDisk { try await extract(toolsDisk, in: staging) }
+        let moduleTree = toolsDisk == nil ? tree : nil
         let target = "\(staging)/\(KernelStore.kernelName)"
         let kernel = try await pool.run { cancellation in
             try unpack(file, modules: moduleTree, subject: subject, staging: staging, cancellation)
@@ -40,7 +43,7 @@ extension KernelStore {
         // A file is imported without the network.
         let programs = ShellPrograms(folder: "\(staging)/root")
         let isDebian = if case .debian = source { true } else { false }
-        let isHosts = try await pool.run { try programs.takeFromHost($0) }
+        let isHosts = try await pool.run { try toolsDisk == nil && programs.takeFromHost($0) }
         if !isHosts, isDebian { try await programs.fetch(from: archive, in: "\(staging)/packages", pool: pool) }
         try await pool.run { _ in try removeTree("\(staging)/apt") }
         let size = try await pool.run { _ in try FileFacts(target).size }
@@ -57,13 +60,33 @@ extension KernelStore {
         _ manifest: KernelManifest, in folder: String, staging: String, agent: GuestAgent
     ) async throws -> KernelManifest {
         let tools = "\(folder)/\(manifest.tools.name)"
-        let dump = "\(staging)/dump"
         try await pool.run { _ in
             guard try Digest.file(tools, Cancellation()) == manifest.tools.digest else {
                 throw CoveyError(
                     .corrupt, "the tools disk of kernel \(manifest.release) is damaged",
                     remedy: "remove the kernel and import it again")
             }
+        }
+        try await extract(tools, in: staging)
+        let changed = try await derive(manifest, in: staging, agent: agent)
+        guard changed.modules == manifest.modules else {
+            throw CoveyError(.failure, "the module tree of kernel \(manifest.release) could not be read back")
+        }
+        return changed
+    }
+
+    /// Blocks.
+    private static func isFileSystem(_ path: String) throws -> Bool {
+        guard try FileFacts(path).kind == .file else { return false }
+        let file = try openFile(path, .readOnly)
+        let head = try readBytes(file.raw, at: 0, count: Ext4Superblock.needed, path)
+        return head.withUnsafeBytes { !$0.holds(Array("ustar".utf8), at: 257) && Ext4Superblock.recognises($0) }
+    }
+
+    /// Copies the modules and the SSH server of a tools disk to `root/` in the staging directory.
+    private func extract(_ tools: String, in staging: String) async throws {
+        let dump = "\(staging)/dump"
+        try await pool.run { _ in
             try makeFolder("\(staging)/root/tools", mode: 0o755)
             try makeFolder(dump)
         }
@@ -80,11 +103,6 @@ extension KernelStore {
             try removeTree(dump)
             try ShellPrograms(folder: "\(staging)/root").settle()
         }
-        let changed = try await derive(manifest, in: staging, agent: agent)
-        guard changed.modules == manifest.modules else {
-            throw CoveyError(.failure, "the module tree of kernel \(manifest.release) could not be read back")
-        }
-        return changed
     }
 
     private func unpack(

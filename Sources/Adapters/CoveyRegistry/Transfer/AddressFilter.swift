@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import FoundationEssentials
 internal import Synchronization

@@ -4,6 +4,8 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
     package enum Kind: String, Hashable, Sendable, CaseIterable {
         case vm, image, kernel, volume, network, snapshot, pool, operation, event, token, role, audit, tenant, node
         case task
+        /// Backups, their stores and their schedules.
+        case backup
         /// The Prometheus metrics, which describe all tenants.
         case metrics
         /// Networks that reach the host or other tenants, chosen address blocks, and pulls from any address.
@@ -20,10 +22,12 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
         case hostShare = "host-share"
         /// Nested virtualization, which exposes much more of the host's KVM.
         case hostNested = "host-nested"
+        /// Backup stores in a directory of the host, at a private address, or without TLS.
+        case hostBackup = "host-backup"
 
         /// What a tenant runs.
         package static let workloads: [Kind] = [
-            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .operation, .event,
+            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .backup, .operation, .event,
         ]
 
         /// Whether it reaches beyond a tenant.

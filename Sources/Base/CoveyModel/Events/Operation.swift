@@ -38,6 +38,7 @@ package enum OperationKind: String, Codable, Sendable, CaseIterable {
     case snapshotMachine
     case deleteSnapshot
     case migrateMachine
+    case backUpMachine
 }
 
 extension OperationKind {
@@ -63,6 +64,8 @@ package struct OperationSpec: Hashable, Codable, Sendable {
     package var node: NodeID?
     /// Whether somebody took it back.
     package var cancelRequested: Bool
+    /// The parameters of a backup; nil for other kinds.
+    package var backup: BackupRequest?
 
     /// Makes a spec.
     package init(

@@ -33,6 +33,8 @@ package struct ImageChoices: Hashable, Codable, Sendable {
     package var initPath: String?
     /// Keeps an uncompressed tar archive as the one layer of an OCI image, with this JSON object as its `config`.
     package var layerConfiguration: String?
+    /// Set for the root disk of a backup, which gets this configuration, and is accepted even if it is damaged.
+    package var restored: ImageConfiguration?
 
     /// Makes choices.
     package init(

@@ -100,6 +100,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var pool: PoolID?
     /// The snapshot schedule.
     package var snapshots: SnapshotSchedule?
+    /// The backup schedule.
+    package var backups: BackupSchedule?
     /// How its processes are run; nil is as the image says.
     package var runtime: RuntimeOptions?
     /// Where it may run; nil is anywhere, with the lowest priority.

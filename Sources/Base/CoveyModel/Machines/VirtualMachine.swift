@@ -221,6 +221,8 @@ package struct MachineStatus: Hashable, Codable, Sendable {
     package var diskLayers: Int?
     /// The copy of its disks that a failover starts from.
     package var replica: ReplicaStatus?
+    /// How its backups have gone; nil before the first.
+    package var backup: BackupStatus?
     /// Another node that has the image and the kernel of this HA VM.
     package var standby: NodeID?
     /// How the last migration ended.

@@ -17,6 +17,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case sandboxes
     /// Sending a replica from the node that has it to another.
     case replicaMoves = "replica-moves"
+    /// Backup stores, schedules and operations.
+    case backups
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

@@ -35,6 +35,7 @@ package struct MachineClone: Hashable, Sendable {
         spec.fork = nil
         spec.origin = nil
         spec.snapshots = nil
+        spec.backups = nil
         spec.pool = nil
         spec.task = nil
         spec.commandExec = nil
@@ -104,7 +105,12 @@ extension Metadata<VirtualMachine> {
     package static var stackLabel: String { "covey.stack" }
 
     /// The labels of a copy, which belongs to no stack or Compose project.
-    package var copiedLabels: [String: String] {
-        labels.filter { $0.key != Self.stackLabel && !$0.key.hasPrefix("com.docker.compose.") }
+    package var copiedLabels: [String: String] { labels.withoutOwners }
+}
+
+extension [String: String] {
+    /// These labels without those that make a resource part of a stack or a Compose project.
+    package var withoutOwners: [String: String] {
+        filter { $0.key != Metadata<VirtualMachine>.stackLabel && !$0.key.hasPrefix("com.docker.compose.") }
     }
 }

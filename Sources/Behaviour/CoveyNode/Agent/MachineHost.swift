@@ -37,6 +37,8 @@ package struct MachineHost: Sendable {
     package var catalogs: any CatalogReader
     /// Copies images and kernels from other nodes; nil outside a cluster.
     package var fetcher: (any ArtifactFetcher)?
+    /// Reads and writes backup stores; nil refuses backups.
+    package var backups: (any BackupEngine)?
     /// Sends VMs to other nodes; nil outside a cluster.
     package var peers: (any MachinePeers)?
     /// Keeps the fence deadline; nil outside a cluster.

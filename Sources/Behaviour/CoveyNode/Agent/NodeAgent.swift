@@ -14,6 +14,7 @@ package final class NodeAgent: Sendable {
     package let repositories: Repositories
     package let storage: NodeStorage
     package let snapshotTransfer: SnapshotTransfer
+    package let backupReader: BackupReader
     package let consoles = ConsoleSeats()
     /// Live progress of builds.
     package let progress = ProgressBoard()
@@ -26,6 +27,7 @@ package final class NodeAgent: Sendable {
     private let volumes: VolumeController
     private let snapshots: SnapshotController
     private let pools: PoolController
+    private let backups: BackupController
     private let quarantine: Quarantine
     private let incoming: IncomingMachines
     private let dataTransfers: TransferController?
@@ -52,6 +54,9 @@ package final class NodeAgent: Sendable {
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,
             files: services.snapshotFiles, recorder: services.recorder)
         pools = PoolController(node, repositories: repositories, memoryLeft: host.memoryLeft)
+        backups = BackupController(
+            node, repositories: repositories, writer: BackupWriter(services), progress: progress)
+        backupReader = BackupReader(services)
         storage = NodeStorage(
             node: node, repositories: repositories, images: host.images, kernels: host.kernels, volumes: host.volumes,
             copies: services.artifactCopies)
@@ -65,6 +70,7 @@ package final class NodeAgent: Sendable {
             TransferController(services, peers: $0, snapshots: snapshotTransfer)
         }
         incoming = IncomingMachines(services, transfers: dataTransfers)
+        services.diskCopies.findWorkers { [weak self] machine in self?.worker(machine)?.vm }
         services.loans.whenReturned { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
     }
 
@@ -90,6 +96,7 @@ package final class NodeAgent: Sendable {
                 try removeTree("\(layout.machines)/\(name)")
             }
         }
+        let interruptedCopies = try await services.diskCopies.open()
         let change = StoreChange(
             inventory: services.inventory, disks: services.host.disks, supervisor: supervisor, outputs: taskOutputs)
         try await node.overOutages { try await change.apply() }
@@ -117,6 +124,8 @@ package final class NodeAgent: Sendable {
             }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
+            group.addTask { try await self.backups.run() }
+            group.addTask { try await self.services.diskCopies.cleanUp(after: interruptedCopies) }
             group.addTask { await self.services.bootTemplates.run() }
             group.addTask { try await self.services.defaultTemplates.run() }
             group.addTask { try await self.taskOutputs.run() }
@@ -145,8 +154,10 @@ package final class NodeAgent: Sendable {
                     }
                     hasSwept = true
                     wake(listing.items, &group)
+                    listing.items.forEach(backups.scheduler.observe)
                 case .updated(let machine):
                     if machine.spec.task == nil { services.recorder.note(.vm, machine.metadata.id) }
+                    backups.scheduler.observe(machine)
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
                     vm.store.expire()
@@ -204,8 +215,10 @@ package final class NodeAgent: Sendable {
     /// Live progress of transfers from other nodes; nil outside a cluster.
     package var transfers: ProgressBoard? { node.settings.address == nil ? nil : services.artifactCopies.progress }
 
-    /// Whether an image, kernel or volume is being made, by its id.
-    package func isBuilding(_ target: String) -> Bool { artifacts.isBuilding(target) || volumes.isBusy(target) }
+    /// Whether an image, kernel, volume or backup is being made, by its id.
+    package func isBuilding(_ target: String) -> Bool {
+        artifacts.isBuilding(target) || volumes.isBusy(target) || backups.isBusy(target)
+    }
 
     /// Records of machines that cannot be read.
     package var setAside: [SetAside] { unreadable.withLock { $0 } }
@@ -322,6 +335,7 @@ package final class NodeAgent: Sendable {
             for operation in early.take(id) where !worker.vm.post(operation) { early.keep(operation) }
         case .createVolume, .resizeVolume, .deleteVolume: volumes.deliver(operation)
         case .deleteSnapshot: snapshots.deliver(operation)
+        case .backUpMachine: backups.deliver(operation)
         case .buildImage, .deleteImage, .importKernel, .deleteKernel:
             await artifacts.deliver(operation)
         }
@@ -339,7 +353,7 @@ package final class NodeAgent: Sendable {
             .migrateMachine:
             true
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot:
+            .deleteSnapshot, .backUpMachine:
             false
         }
     }

@@ -47,6 +47,8 @@ package struct NodeLayout: Hashable, Sendable {
     var copies: String { "\(machines)/.copies" }
     /// The ``DataNotes``, the state of the ``NodeInventory``, and incoming volumes and snapshots.
     var inventory: String { "\(machines)/.inventory" }
+    /// The files of ``DiskCopies``.
+    var diskCopies: String { "\(machines)/.disk-copies" }
     /// Snapshots of machines.
     var snapshots: String { "\(machines)/.snapshots" }
     /// The memory of a snapshot, as ``KeptMemory``.
@@ -97,7 +99,7 @@ package struct NodeLayout: Hashable, Sendable {
     package var folders: [(path: String, mode: UInt32)] {
         [
             (machines, 0o700), (templates, 0o700), (snapshots, 0o700), (layers, 0o700), (run, 0o700), (runs, 0o700),
-            (memory, 0o711), (copies, 0o700), (tasks, 0o700), (inventory, 0o700),
+            (memory, 0o711), (copies, 0o700), (tasks, 0o700), (inventory, 0o700), (diskCopies, 0o700),
         ]
     }
 }

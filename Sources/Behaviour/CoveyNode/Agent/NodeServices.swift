@@ -19,6 +19,7 @@ final class NodeServices: Sendable {
     let defaultTemplates: DefaultTemplates
     let snapshotFiles: SnapshotFiles
     let cloner: DiskCloner
+    let diskCopies: DiskCopies
     let spool: UploadSpool
     let builder: ArtifactBuilder
     let artifacts: LocalArtifacts
@@ -59,6 +60,11 @@ final class NodeServices: Sendable {
         snapshotFiles = SnapshotFiles(
             node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories)
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
+        diskCopies = DiskCopies(
+            node, machines: machines,
+            idle: IdleDisks(
+                node: node, machines: machines, records: repositories.volumes, disks: host.disks, images: host.images,
+                volumes: host.volumes, loans: loans, gate: volumeGate))
         spool = UploadSpool(
             node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)
         builder = ArtifactBuilder(

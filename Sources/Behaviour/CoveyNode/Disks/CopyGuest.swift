@@ -81,8 +81,11 @@ struct CopyGuestLauncher: Sendable {
         guard try seen.allowsCopyGuest(), let artifacts = try await artifacts.forBoot(of: seen),
             let machine = try await reserve(seen, undo)
         else { return nil }
-        if machine.status.replica != nil {
-            try await machines.writer(id).updateStatus { $0.replica?.outdated = true }
+        if machine.status.replica != nil || machine.status.backup?.generation != nil {
+            try await machines.writer(id).updateStatus { status in
+                status.replica?.outdated = true
+                status.backup?.generation = nil
+            }
         }
         try await removeVMM(of: id)
         undo.add { try await disks.release(at: node.layout.disk(id)) }

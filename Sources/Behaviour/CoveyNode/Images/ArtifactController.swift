@@ -101,7 +101,7 @@ final class ArtifactController: Sendable {
                 return (status.state, status.lastError)
             case .createMachine, .startMachine, .stopMachine, .killMachine, .restartMachine, .deleteMachine,
                 .cloneMachine, .createVolume, .resizeVolume, .deleteVolume, .pauseMachine, .resumeMachine,
-                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine:
+                .suspendMachine, .forkMachine, .snapshotMachine, .deleteSnapshot, .migrateMachine, .backUpMachine:
                 return (.pending, nil)
             }
         } catch let error as CoveyError where error.code == .notFound {

@@ -43,7 +43,9 @@ extension MachineWorker {
             CPULimitHook(tenants: host.repositories.tenants),
             SharesHook(vm, servers: shares),
             HostnameHook(vm, networks: networks),
-            HotplugHook(vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images)),
+            HotplugHook(
+                vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images),
+                copies: services.diskCopies),
             HealthHook(vm),
             clone,
             fork,
@@ -61,6 +63,7 @@ extension MachineWorker {
             EscalationHook(vm: vm, peers: host.peers),
             templateStart,
             ClusterPortHook(vm: vm),
+            DiskCopyHook(copies: services.diskCopies),
         ]
         let departure = Departure(
             vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
@@ -112,7 +115,7 @@ extension MachineWorker {
         let replication = ReplicationJob(Replicator(vm: vm, peers: peers, source: source, loans: services.loans))
         // Replication may hold back the suspend that a migration asks for.
         return fence + [
-            LiveMigrationJob(vm, source: source, saved: saved, replication: replication),
+            LiveMigrationJob(vm, source: source, saved: saved, replication: replication, copies: services.diskCopies),
             MigrationJob(vm, source: source, departure: departure), replication,
         ]
     }

@@ -31,9 +31,11 @@ struct PendingDeletions {
                 return ["its schedule no longer deletes it"]
             }
         }
-        // A VM whose start fails is deleted for as long as its creation is unfinished.
+        // A VM whose start fails is deleted for as long as its creation is unfinished. A backup would be made twice.
         for operation in try await repositories.operations.list().items
-        where [.createMachine, .cloneMachine].contains(operation.spec.kind) && !operation.status.state.isFinal {
+        where [.createMachine, .cloneMachine, .backUpMachine].contains(operation.spec.kind)
+            && !operation.status.state.isFinal
+        {
             try await repositories.operations.updateStatus(operation.metadata.id) { $0.state = .cancelled }
         }
     }
@@ -77,6 +79,10 @@ extension VirtualMachine {
         if spec.removeWhenStopped {
             spec.removeWhenStopped = false
             changes.append("it is kept when it stops")
+        }
+        if spec.backups != nil, spec.backups?.retainsBefore != now {
+            spec.backups?.retainsBefore = now
+            changes.append("its schedule no longer deletes the existing backups")
         }
         return changes
     }

@@ -11,6 +11,7 @@ package enum ResourceKind: String, Sendable, CaseIterable {
     case snapshot
     case pool
     case task
+    case backupStore = "backup-store"
 }
 
 /// The table of keys, and the only place that knows them: `docs/adr/0003-keys.md`.
@@ -177,6 +178,8 @@ enum KeySpace {
     static let clusterPorts: StoreKey = "cluster-port/"
     static func clusterPortClaim(_ machine: MachineID) -> StoreKey { "cluster-port/claim/\(machine)" }
     static func clusterPortBackend(_ machine: MachineID) -> StoreKey { "cluster-port/backend/\(machine)" }
+
+    static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "credentials/backup-store/\(store)" }
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }
 

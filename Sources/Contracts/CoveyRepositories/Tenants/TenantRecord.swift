@@ -77,7 +77,7 @@ struct ChargedKey: Sendable {
             // A pending snapshot with a size is an import or a replica.
             let status = try Snapshot.statusFormat.decode(value)
             return stored([status.memory, status.disk], isRefusable: status.state == .pending)
-        case (.operation, _): return Charge()
+        case (.operation, _), (.backupStore, _): return Charge()
         }
     }
 }

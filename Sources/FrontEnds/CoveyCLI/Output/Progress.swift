@@ -45,6 +45,17 @@ final class Progress: Sendable {
         }
     }
 
+    /// Shows the current step of work that is no operation.
+    func show(_ stage: OperationStage) {
+        guard !quiet else { return }
+        if live {
+            state.withLock { $0.shown = true }
+            write("\r\u{1B}[K\(stage.name)\(Progress.figures(stage))…")
+        } else if state.withLock({ $0.said.insert(stage.name).inserted }) {
+            write(stage.name + "\n")
+        }
+    }
+
     /// Shows a transfer that is no operation.
     func show(activity: String, bytes: Int64) {
         guard !quiet else { return }

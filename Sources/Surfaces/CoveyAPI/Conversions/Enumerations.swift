@@ -184,6 +184,7 @@ extension OperationKind: WireEnumeration {
         case .forkMachine: .forkMachine
         case .snapshotMachine: .snapshotMachine
         case .migrateMachine: .migrateMachine
+        case .backUpMachine: .backUpMachine
         case .deleteSnapshot: .deleteSnapshot
         }
     }

@@ -48,6 +48,7 @@ extension Covey_V1_MachineSpec {
         if let source = model.source { self.source = Covey_V1_MachineSource(source) }
         if let origin = model.origin { self.origin = Covey_V1_MachineOrigin(origin) }
         if let fork = model.fork { self.fork = Covey_V1_MachineFork(fork) }
+        if let schedule = model.backups { backups = Covey_V1_BackupSchedule(schedule) }
         if let schedule = model.snapshots { snapshots = Covey_V1_SnapshotSchedule(schedule) }
         if let pool = model.pool { self.pool = pool.description }
         if let task = model.task { self.task = Covey_V1_TaskAssignment(task) }
@@ -110,6 +111,7 @@ extension MachineSpec {
         if message.hasSource { source = try MachineSource(message.source) }
         if message.hasOrigin { origin = try MachineOrigin(message.origin) }
         if message.hasFork { fork = try ForkRequest(message.fork) }
+        if message.hasBackups { backups = try BackupSchedule(message.backups) }
         if message.hasSnapshots { snapshots = try SnapshotSchedule(message.snapshots) }
         if message.hasPool { pool = try PoolID(wire: message.pool, "spec.pool") }
         if message.hasTask { task = try TaskAssignment(message.task) }

@@ -35,6 +35,7 @@ extension Covey_V1_Operation {
         spec.requestID = model.spec.requestID
         if let node = model.spec.node { spec.node = node.description }
         spec.cancelRequested = model.spec.cancelRequested
+        if let request = model.spec.backup { spec.backup = Covey_V1_BackupParameters(request) }
         status.state = model.status.state.wire
         status.stages = model.status.stages.map { Covey_V1_OperationStage($0) }
         if let error = model.status.error { status.error = Covey_V1_Error(error) }
@@ -52,6 +53,7 @@ extension Operation {
             generation: message.spec.generation, requestID: message.spec.requestID,
             node: message.spec.hasNode ? try NodeID(wire: message.spec.node, "spec.node") : nil)
         spec.cancelRequested = message.spec.cancelRequested
+        if message.spec.hasBackup { spec.backup = try BackupRequest(message.spec.backup) }
         var status = OperationStatus(state: try OperationState(wire: message.status.state, "status.state"))
         status.stages = try message.status.stages.converted { stage throws(CoveyError) in try OperationStage(stage) }
         if message.status.hasError { status.error = try CoveyError(message.status.error) }

@@ -122,6 +122,7 @@ extension Covey_V1_MachineStatus {
         if let run = model.suspended { suspended = Covey_V1_SuspendedRun(run) }
         if let outcome = model.forked { forked = Covey_V1_ForkOutcome(outcome) }
         if let template = model.beganWith { beganWith = template.description }
+        if let status = model.backup { backup = Covey_V1_BackupStatus(status) }
         if let snapshot = model.lastSnapshot { lastSnapshot = snapshot.description }
         if let layers = model.diskLayers { diskLayers = Int64(layers) }
         if let copy = model.replica { replica = Covey_V1_ReplicaStatus(copy) }
@@ -163,6 +164,7 @@ extension MachineStatus {
         if message.hasSuspended { suspended = try SuspendedRun(message.suspended) }
         if message.hasForked { forked = try ForkOutcome(message.forked) }
         if message.hasBeganWith { beganWith = try TemplateID(wire: message.beganWith, "status.began_with") }
+        if message.hasBackup { backup = try BackupStatus(message.backup) }
         if message.hasLastSnapshot {
             lastSnapshot = try SnapshotID(wire: message.lastSnapshot, "status.last_snapshot")
         }

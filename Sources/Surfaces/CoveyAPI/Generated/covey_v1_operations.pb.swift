@@ -46,6 +46,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
   case snapshotMachine // = 302
   case deleteSnapshot // = 303
   case migrateMachine // = 400
+  case backUpMachine // = 550
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -76,6 +77,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     case 302: self = .snapshotMachine
     case 303: self = .deleteSnapshot
     case 400: self = .migrateMachine
+    case 550: self = .backUpMachine
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -104,6 +106,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     case .snapshotMachine: return 302
     case .deleteSnapshot: return 303
     case .migrateMachine: return 400
+    case .backUpMachine: return 550
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -132,6 +135,7 @@ package nonisolated enum Covey_V1_OperationKind: SwiftProtobuf.Enum, Swift.CaseI
     .snapshotMachine,
     .deleteSnapshot,
     .migrateMachine,
+    .backUpMachine,
   ]
 
 }
@@ -307,12 +311,40 @@ package nonisolated struct Covey_V1_OperationSpec: Sendable {
 
   package var cancelRequested: Bool = false
 
+  /// Set for a backup, whose ID is `target_id`.
+  package var backup: Covey_V1_BackupParameters {
+    get {_backup ?? Covey_V1_BackupParameters()}
+    set {_backup = newValue}
+  }
+  /// Returns true if `backup` has been explicitly set.
+  package var hasBackup: Bool {self._backup != nil}
+  /// Clears the value of `backup`. Subsequent reads from it will return its default value.
+  package mutating func clearBackup() {self._backup = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _target: Covey_V1_ResourceReference? = nil
   fileprivate var _node: String? = nil
+  fileprivate var _backup: Covey_V1_BackupParameters? = nil
+}
+
+package nonisolated struct Covey_V1_BackupParameters: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The VM's ID.
+  package var machine: String = String()
+
+  package var store: String = String()
+
+  package var scheduled: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Covey_V1_OperationStage: Sendable {
@@ -489,7 +521,7 @@ package nonisolated struct Covey_V1_CancelOperationRequest: Sendable {
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_OperationKind: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0OPERATION_KIND_UNSPECIFIED\0\u{1}OPERATION_KIND_CREATE_MACHINE\0\u{1}OPERATION_KIND_START_MACHINE\0\u{1}OPERATION_KIND_STOP_MACHINE\0\u{1}OPERATION_KIND_KILL_MACHINE\0\u{1}OPERATION_KIND_RESTART_MACHINE\0\u{1}OPERATION_KIND_DELETE_MACHINE\0\u{1}OPERATION_KIND_BUILD_IMAGE\0\u{1}OPERATION_KIND_DELETE_IMAGE\0\u{1}OPERATION_KIND_IMPORT_KERNEL\0\u{1}OPERATION_KIND_DELETE_KERNEL\0\u{2}\u{a}OPERATION_KIND_CREATE_VOLUME\0\u{1}OPERATION_KIND_RESIZE_VOLUME\0\u{1}OPERATION_KIND_DELETE_VOLUME\0\u{2}N\u{1}OPERATION_KIND_CLONE_MACHINE\0\u{2}\u{14}OPERATION_KIND_PAUSE_MACHINE\0\u{1}OPERATION_KIND_RESUME_MACHINE\0\u{2}s\u{2}OPERATION_KIND_SUSPEND_MACHINE\0\u{1}OPERATION_KIND_FORK_MACHINE\0\u{1}OPERATION_KIND_SNAPSHOT_MACHINE\0\u{1}OPERATION_KIND_DELETE_SNAPSHOT\0\u{2}a\u{1}OPERATION_KIND_MIGRATE_MACHINE\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0OPERATION_KIND_UNSPECIFIED\0\u{1}OPERATION_KIND_CREATE_MACHINE\0\u{1}OPERATION_KIND_START_MACHINE\0\u{1}OPERATION_KIND_STOP_MACHINE\0\u{1}OPERATION_KIND_KILL_MACHINE\0\u{1}OPERATION_KIND_RESTART_MACHINE\0\u{1}OPERATION_KIND_DELETE_MACHINE\0\u{1}OPERATION_KIND_BUILD_IMAGE\0\u{1}OPERATION_KIND_DELETE_IMAGE\0\u{1}OPERATION_KIND_IMPORT_KERNEL\0\u{1}OPERATION_KIND_DELETE_KERNEL\0\u{2}\u{a}OPERATION_KIND_CREATE_VOLUME\0\u{1}OPERATION_KIND_RESIZE_VOLUME\0\u{1}OPERATION_KIND_DELETE_VOLUME\0\u{2}N\u{1}OPERATION_KIND_CLONE_MACHINE\0\u{2}\u{14}OPERATION_KIND_PAUSE_MACHINE\0\u{1}OPERATION_KIND_RESUME_MACHINE\0\u{2}s\u{2}OPERATION_KIND_SUSPEND_MACHINE\0\u{1}OPERATION_KIND_FORK_MACHINE\0\u{1}OPERATION_KIND_SNAPSHOT_MACHINE\0\u{1}OPERATION_KIND_DELETE_SNAPSHOT\0\u{2}a\u{1}OPERATION_KIND_MIGRATE_MACHINE\0\u{2}V\u{2}OPERATION_KIND_BACK_UP_MACHINE\0")
 }
 
 nonisolated extension Covey_V1_OperationState: SwiftProtobuf._ProtoNameProviding {
@@ -586,7 +618,7 @@ nonisolated extension Covey_V1_Operation: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_OperationSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OperationSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}target\0\u{3}target_id\0\u{1}generation\0\u{3}request_id\0\u{1}node\0\u{3}cancel_requested\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}target\0\u{3}target_id\0\u{1}generation\0\u{3}request_id\0\u{1}node\0\u{3}cancel_requested\0\u{2}_\u{8}backup\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -601,6 +633,7 @@ nonisolated extension Covey_V1_OperationSpec: SwiftProtobuf.Message, SwiftProtob
       case 5: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self._node) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.cancelRequested) }()
+      case 550: try { try decoder.decodeSingularMessageField(value: &self._backup) }()
       default: break
       }
     }
@@ -632,6 +665,9 @@ nonisolated extension Covey_V1_OperationSpec: SwiftProtobuf.Message, SwiftProtob
     if self.cancelRequested != false {
       try visitor.visitSingularBoolField(value: self.cancelRequested, fieldNumber: 7)
     }
+    try { if let v = self._backup {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 550)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -643,6 +679,47 @@ nonisolated extension Covey_V1_OperationSpec: SwiftProtobuf.Message, SwiftProtob
     if lhs.requestID != rhs.requestID {return false}
     if lhs._node != rhs._node {return false}
     if lhs.cancelRequested != rhs.cancelRequested {return false}
+    if lhs._backup != rhs._backup {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupParameters: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupParameters"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}machine\0\u{1}store\0\u{1}scheduled\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.machine) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.store) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.scheduled) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.machine.isEmpty {
+      try visitor.visitSingularStringField(value: self.machine, fieldNumber: 1)
+    }
+    if !self.store.isEmpty {
+      try visitor.visitSingularStringField(value: self.store, fieldNumber: 2)
+    }
+    if self.scheduled != false {
+      try visitor.visitSingularBoolField(value: self.scheduled, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupParameters, rhs: Covey_V1_BackupParameters) -> Bool {
+    if lhs.machine != rhs.machine {return false}
+    if lhs.store != rhs.store {return false}
+    if lhs.scheduled != rhs.scheduled {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

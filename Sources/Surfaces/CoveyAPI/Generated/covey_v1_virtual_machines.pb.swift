@@ -1252,6 +1252,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `snapshots`. Subsequent reads from it will return its default value.
   package mutating func clearSnapshots() {_uniqueStorage()._snapshots = nil}
 
+  /// The schedule of periodic backups.
+  package var backups: Covey_V1_BackupSchedule {
+    get {_storage._backups ?? Covey_V1_BackupSchedule()}
+    set {_uniqueStorage()._backups = newValue}
+  }
+  /// Returns true if `backups` has been explicitly set.
+  package var hasBackups: Bool {_storage._backups != nil}
+  /// Clears the value of `backups`. Subsequent reads from it will return its default value.
+  package mutating func clearBackups() {_uniqueStorage()._backups = nil}
+
   /// The ID of its pool, until the VM is claimed.
   package var pool: String {
     get {_storage._pool ?? String()}
@@ -1368,6 +1378,144 @@ package nonisolated struct Covey_V1_MachineOrigin: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+/// Periodic backups of a VM.
+package nonisolated struct Covey_V1_BackupSchedule: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var store: String = String()
+
+  /// The interval between backups.
+  package var every: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_every ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_every = newValue}
+  }
+  /// Returns true if `every` has been explicitly set.
+  package var hasEvery: Bool {self._every != nil}
+  /// Clears the value of `every`. Subsequent reads from it will return its default value.
+  package mutating func clearEvery() {self._every = nil}
+
+  /// The number of scheduled backups to keep.
+  package var keep: Int64 = 0
+
+  /// When the schedule was set.
+  package var since: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_since ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_since = newValue}
+  }
+  /// Returns true if `since` has been explicitly set.
+  package var hasSince: Bool {self._since != nil}
+  /// Clears the value of `since`. Subsequent reads from it will return its default value.
+  package mutating func clearSince() {self._since = nil}
+
+  /// Backups from before this instant never expire. A restore of the cluster's state sets it.
+  package var retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_retainsBefore ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_retainsBefore = newValue}
+  }
+  /// Returns true if `retainsBefore` has been explicitly set.
+  package var hasRetainsBefore: Bool {self._retainsBefore != nil}
+  /// Clears the value of `retainsBefore`. Subsequent reads from it will return its default value.
+  package mutating func clearRetainsBefore() {self._retainsBefore = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _every: SwiftProtobuf.Google_Protobuf_Duration? = nil
+  fileprivate var _since: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _retainsBefore: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+}
+
+/// How a VM's backups have gone.
+package nonisolated struct Covey_V1_BackupStatus: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The ID of the newest complete backup.
+  package var lastBackup: String {
+    get {_lastBackup ?? String()}
+    set {_lastBackup = newValue}
+  }
+  /// Returns true if `lastBackup` has been explicitly set.
+  package var hasLastBackup: Bool {self._lastBackup != nil}
+  /// Clears the value of `lastBackup`. Subsequent reads from it will return its default value.
+  package mutating func clearLastBackup() {self._lastBackup = nil}
+
+  /// The instant that it shows.
+  package var takenAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_takenAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_takenAt = newValue}
+  }
+  /// Returns true if `takenAt` has been explicitly set.
+  package var hasTakenAt: Bool {self._takenAt != nil}
+  /// Clears the value of `takenAt`. Subsequent reads from it will return its default value.
+  package mutating func clearTakenAt() {self._takenAt = nil}
+
+  /// The instant that the newest scheduled backup shows.
+  package var scheduledAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_scheduledAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_scheduledAt = newValue}
+  }
+  /// Returns true if `scheduledAt` has been explicitly set.
+  package var hasScheduledAt: Bool {self._scheduledAt != nil}
+  /// Clears the value of `scheduledAt`. Subsequent reads from it will return its default value.
+  package mutating func clearScheduledAt() {self._scheduledAt = nil}
+
+  /// Set if the VM was stopped during that backup: the run that had ended.
+  package var afterRun: Int64 {
+    get {_afterRun ?? 0}
+    set {_afterRun = newValue}
+  }
+  /// Returns true if `afterRun` has been explicitly set.
+  package var hasAfterRun: Bool {self._afterRun != nil}
+  /// Clears the value of `afterRun`. Subsequent reads from it will return its default value.
+  package mutating func clearAfterRun() {self._afterRun = nil}
+
+  /// The spec's generation during that backup.
+  package var generation: Int64 {
+    get {_generation ?? 0}
+    set {_generation = newValue}
+  }
+  /// Returns true if `generation` has been explicitly set.
+  package var hasGeneration: Bool {self._generation != nil}
+  /// Clears the value of `generation`. Subsequent reads from it will return its default value.
+  package mutating func clearGeneration() {self._generation = nil}
+
+  /// Why the last attempt failed.
+  package var lastError: Covey_V1_Error {
+    get {_lastError ?? Covey_V1_Error()}
+    set {_lastError = newValue}
+  }
+  /// Returns true if `lastError` has been explicitly set.
+  package var hasLastError: Bool {self._lastError != nil}
+  /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
+  package mutating func clearLastError() {self._lastError = nil}
+
+  package var failedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_failedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_failedAt = newValue}
+  }
+  /// Returns true if `failedAt` has been explicitly set.
+  package var hasFailedAt: Bool {self._failedAt != nil}
+  /// Clears the value of `failedAt`. Subsequent reads from it will return its default value.
+  package mutating func clearFailedAt() {self._failedAt = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _lastBackup: String? = nil
+  fileprivate var _takenAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _scheduledAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+  fileprivate var _afterRun: Int64? = nil
+  fileprivate var _generation: Int64? = nil
+  fileprivate var _lastError: Covey_V1_Error? = nil
+  fileprivate var _failedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 }
 
 /// Periodic snapshots of a running VM.
@@ -2033,6 +2181,16 @@ package nonisolated struct Covey_V1_MachineStatus: @unchecked Sendable {
   package var hasReplica: Bool {_storage._replica != nil}
   /// Clears the value of `replica`. Subsequent reads from it will return its default value.
   package mutating func clearReplica() {_uniqueStorage()._replica = nil}
+
+  /// Absent before its first backup.
+  package var backup: Covey_V1_BackupStatus {
+    get {_storage._backup ?? Covey_V1_BackupStatus()}
+    set {_uniqueStorage()._backup = newValue}
+  }
+  /// Returns true if `backup` has been explicitly set.
+  package var hasBackup: Bool {_storage._backup != nil}
+  /// Clears the value of `backup`. Subsequent reads from it will return its default value.
+  package mutating func clearBackup() {_uniqueStorage()._backup = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4858,7 +5016,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -4909,6 +5067,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _origin: Covey_V1_MachineOrigin? = nil
     var _fork: Covey_V1_MachineFork? = nil
     var _snapshots: Covey_V1_SnapshotSchedule? = nil
+    var _backups: Covey_V1_BackupSchedule? = nil
     var _pool: String? = nil
     var _runtime: Covey_V1_RuntimeOptions? = nil
     var _placement: Covey_V1_Placement? = nil
@@ -4979,6 +5138,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _origin = source._origin
       _fork = source._fork
       _snapshots = source._snapshots
+      _backups = source._backups
       _pool = source._pool
       _runtime = source._runtime
       _placement = source._placement
@@ -5069,6 +5229,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 534: try { try decoder.decodeRepeatedStringField(value: &_storage._unclaimedPorts) }()
         case 535: try { try decoder.decodeRepeatedMessageField(value: &_storage._unclaimedVolumes) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
+        case 550: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         default: break
         }
       }
@@ -5261,6 +5422,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       if _storage._onExpiry != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
       }
+      try { if let v = _storage._backups {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 550)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5318,6 +5482,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._origin != rhs_storage._origin {return false}
         if _storage._fork != rhs_storage._fork {return false}
         if _storage._snapshots != rhs_storage._snapshots {return false}
+        if _storage._backups != rhs_storage._backups {return false}
         if _storage._pool != rhs_storage._pool {return false}
         if _storage._runtime != rhs_storage._runtime {return false}
         if _storage._placement != rhs_storage._placement {return false}
@@ -5374,6 +5539,124 @@ nonisolated extension Covey_V1_MachineOrigin: SwiftProtobuf.Message, SwiftProtob
     if lhs.id != rhs.id {return false}
     if lhs.name != rhs.name {return false}
     if lhs.template != rhs.template {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupSchedule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupSchedule"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}store\0\u{1}every\0\u{1}keep\0\u{1}since\0\u{3}retains_before\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.store) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._every) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.keep) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._since) }()
+      case 5: try { try decoder.decodeSingularMessageField(value: &self._retainsBefore) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.store.isEmpty {
+      try visitor.visitSingularStringField(value: self.store, fieldNumber: 1)
+    }
+    try { if let v = self._every {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if self.keep != 0 {
+      try visitor.visitSingularInt64Field(value: self.keep, fieldNumber: 3)
+    }
+    try { if let v = self._since {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._retainsBefore {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 5)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupSchedule, rhs: Covey_V1_BackupSchedule) -> Bool {
+    if lhs.store != rhs.store {return false}
+    if lhs._every != rhs._every {return false}
+    if lhs.keep != rhs.keep {return false}
+    if lhs._since != rhs._since {return false}
+    if lhs._retainsBefore != rhs._retainsBefore {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".BackupStatus"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}last_backup\0\u{3}taken_at\0\u{3}scheduled_at\0\u{3}after_run\0\u{1}generation\0\u{3}last_error\0\u{3}failed_at\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self._lastBackup) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._takenAt) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._scheduledAt) }()
+      case 4: try { try decoder.decodeSingularInt64Field(value: &self._afterRun) }()
+      case 5: try { try decoder.decodeSingularInt64Field(value: &self._generation) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._lastError) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._failedAt) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._lastBackup {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._takenAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._scheduledAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._afterRun {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._generation {
+      try visitor.visitSingularInt64Field(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._lastError {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
+    try { if let v = self._failedAt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_BackupStatus, rhs: Covey_V1_BackupStatus) -> Bool {
+    if lhs._lastBackup != rhs._lastBackup {return false}
+    if lhs._takenAt != rhs._takenAt {return false}
+    if lhs._scheduledAt != rhs._scheduledAt {return false}
+    if lhs._afterRun != rhs._afterRun {return false}
+    if lhs._generation != rhs._generation {return false}
+    if lhs._lastError != rhs._lastError {return false}
+    if lhs._failedAt != rhs._failedAt {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5964,7 +6247,7 @@ nonisolated extension Covey_V1_TimelineStage: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}phase\0\u{1}node\0\u{1}driver\0\u{1}accel\0\u{1}pid\0\u{3}run_generation\0\u{3}observed_generation\0\u{3}observed_restart\0\u{1}addresses\0\u{1}ports\0\u{1}conditions\0\u{1}timeline\0\u{1}restarts\0\u{3}exit_code\0\u{3}last_end\0\u{3}last_error\0\u{3}started_at\0\u{3}ended_at\0\u{3}observed_start\0\u{2}\u{15}volumes\0\u{4}2ssh_host_key\0\u{2}\u{a}shape\0\u{3}copied_from\0\u{3}needs_identity\0\u{4}\u{12}last_activity\0\u{3}boot_id\0\u{4}\u{13}has_files\0\u{4}(agent_version\0\u{2}x\u{1}suspended\0\u{2}\u{a}forked\0\u{3}began_with\0\u{1}forking\0\u{3}last_snapshot\0\u{3}disk_layers\0\u{2}V\u{1}replica\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}phase\0\u{1}node\0\u{1}driver\0\u{1}accel\0\u{1}pid\0\u{3}run_generation\0\u{3}observed_generation\0\u{3}observed_restart\0\u{1}addresses\0\u{1}ports\0\u{1}conditions\0\u{1}timeline\0\u{1}restarts\0\u{3}exit_code\0\u{3}last_end\0\u{3}last_error\0\u{3}started_at\0\u{3}ended_at\0\u{3}observed_start\0\u{2}\u{15}volumes\0\u{4}2ssh_host_key\0\u{2}\u{a}shape\0\u{3}copied_from\0\u{3}needs_identity\0\u{4}\u{12}last_activity\0\u{3}boot_id\0\u{4}\u{13}has_files\0\u{4}(agent_version\0\u{2}x\u{1}suspended\0\u{2}\u{a}forked\0\u{3}began_with\0\u{1}forking\0\u{3}last_snapshot\0\u{3}disk_layers\0\u{2}V\u{1}replica\0\u{2}V\u{2}backup\0")
 
   fileprivate class _StorageClass {
     var _phase: Covey_V1_MachinePhase = .unspecified
@@ -6002,6 +6285,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
     var _lastSnapshot: String? = nil
     var _diskLayers: Int64? = nil
     var _replica: Covey_V1_ReplicaStatus? = nil
+    var _backup: Covey_V1_BackupStatus? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6047,6 +6331,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
       _lastSnapshot = source._lastSnapshot
       _diskLayers = source._diskLayers
       _replica = source._replica
+      _backup = source._backup
     }
   }
 
@@ -6100,6 +6385,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
         case 313: try { try decoder.decodeSingularStringField(value: &_storage._lastSnapshot) }()
         case 314: try { try decoder.decodeSingularInt64Field(value: &_storage._diskLayers) }()
         case 400: try { try decoder.decodeSingularMessageField(value: &_storage._replica) }()
+        case 550: try { try decoder.decodeSingularMessageField(value: &_storage._backup) }()
         default: break
         }
       }
@@ -6217,6 +6503,9 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
       try { if let v = _storage._replica {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 400)
       } }()
+      try { if let v = _storage._backup {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 550)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -6261,6 +6550,7 @@ nonisolated extension Covey_V1_MachineStatus: SwiftProtobuf.Message, SwiftProtob
         if _storage._lastSnapshot != rhs_storage._lastSnapshot {return false}
         if _storage._diskLayers != rhs_storage._diskLayers {return false}
         if _storage._replica != rhs_storage._replica {return false}
+        if _storage._backup != rhs_storage._backup {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -49,10 +49,13 @@ package struct MethodRule: Hashable, Sendable {
     }
 
     /// For what yields every right: a node's credentials, or the store's contents.
+    ///
+    /// It leaves out the permissions for backups, which a role from before they existed cannot have.
     static let clusterAdmin = MethodRule(
         .cluster,
         [Permission(.node, .create)]
-            + Permission.Kind.allCases.flatMap { kind in kind.verbs.map { Permission(kind, $0) } }
+            + Permission.Kind.allCases.filter { $0 != .backup && $0 != .hostBackup }
+            .flatMap { kind in kind.verbs.map { Permission(kind, $0) } }
     )
 
     var audited: MethodRule {

@@ -101,7 +101,7 @@ struct RunPreparation: Sendable {
             try await RegistryService(context: context).pull(request: request, context: call)
         }
         guard started.hasOperation else { return }
-        do { try await finish(Operation(started.operation)) } catch let error as CoveyError {
+        do { try await context.finish(Operation(started.operation)) } catch let error as CoveyError {
             throw ImageName.explain(error, pulling: name)
         }
     }
@@ -114,7 +114,7 @@ struct RunPreparation: Sendable {
         let image = try await resolution.image(request.image, tenant: tenant, requestID: context.requestID(""))
         guard image.status.state.isAwaited else { return image.status.configuration }
         if let build = try await repositories.operations.latest(.buildImage, target: "\(image.metadata.id)") {
-            try await finish(build)
+            try await context.finish(build)
         }
         return try await repositories.images.get(image.metadata.id).status.configuration
     }
@@ -123,10 +123,10 @@ struct RunPreparation: Sendable {
     private func provideVolume(_ name: String, labels: [String: String], on node: NodeID) async throws {
         let repositories = context.repositories
         guard let volume = try await ifFound({ try await repositories.volumes.get(tenant, name) }) else {
-            return try await finish(createVolume(name, labels: labels, on: node))
+            return try await context.finish(createVolume(name, labels: labels, on: node))
         }
         if let creation = try await repositories.operations.latest(.createVolume, target: "\(volume.metadata.id)") {
-            try await finish(creation)
+            try await context.finish(creation)
         }
     }
 
@@ -163,20 +163,6 @@ struct RunPreparation: Sendable {
         } catch {
             await audited?.end(error)
             throw error
-        }
-    }
-
-    private func finish(_ operation: Operation) async throws {
-        let (operations, id) = (context.repositories.operations, operation.metadata.id)
-        try await withDeadline(.seconds(3600), "waiting for \(operation.spec.target)") {
-            for try await _ in operations.watch(operation.metadata) {
-                let status = try await operations.get(id).status
-                if status.state == .succeeded { return }
-                if status.state.isFinal {
-                    throw status.error ?? CoveyError(.cancelled, "operation \(id) was cancelled")
-                }
-            }
-            throw CancellationError()
         }
     }
 }

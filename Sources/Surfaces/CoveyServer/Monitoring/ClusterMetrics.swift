@@ -10,7 +10,7 @@ struct ClusterMetrics {
     func collect(_ machines: [VirtualMachine]) async throws -> [MetricFamily] {
         var queue = MetricFamily("covey_scheduler_queue_length", .gauge, "VMs that wait for a node or for capacity.")
         queue.add(try await repositories.placements.queueLength())
-        return try await [queue] + nodes() + workloads(machines) + pools()
+        return try await [queue] + nodes() + workloads(machines) + pools() + backups(machines)
     }
 
     private func nodes() async throws -> [MetricFamily] {
@@ -72,6 +72,21 @@ struct ClusterMetrics {
             }
         }
         return [vms, unprotected, tasks, limits, usage]
+    }
+
+    private func backups(_ machines: [VirtualMachine]) -> [MetricFamily] {
+        var failed = MetricFamily("covey_backup_failed", .gauge, "Whether the VM's last backup failed.")
+        var overdue = MetricFamily(
+            "covey_backup_overdue", .gauge, "Whether the VM's schedule has made no backup for two intervals.")
+        var taken = MetricFamily(
+            "covey_backup_last_success_timestamp_seconds", .gauge, "The instant that the VM's newest backup shows.")
+        for machine in machines where machine.spec.backups != nil || machine.status.backup != nil {
+            let labels: KeyValuePairs = ["tenant": machine.metadata.tenant, "vm": machine.metadata.name]
+            failed.add(machine.status.backup?.lastError == nil ? 0 : 1, labels)
+            overdue.add(machine.isBackupOverdue(at: repositories.now()) ? 1 : 0, labels)
+            if let instant = machine.status.backup?.takenAt { taken.add(instant.milliseconds / 1000, labels) }
+        }
+        return [failed, overdue, taken]
     }
 
     private func pools() async throws -> [MetricFamily] {

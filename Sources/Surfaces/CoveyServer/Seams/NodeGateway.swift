@@ -276,6 +276,9 @@ package protocol NodeGateway: Sendable {
         on node: NodeID, _ snapshot: Snapshot, from spool: SpoolToken
     ) async throws -> (snapshot: Snapshot, obstacle: CoveyError?)
 
+    /// A node's access to backup stores.
+    func backups(on node: NodeID) async throws -> any BackupGateway
+
     /// Forgets them; idempotent.
     func forget(on node: NodeID, access token: String) async throws
 

@@ -1,6 +1,7 @@
 internal import CoveyModel
 internal import CoveySystem
 package import CoveyVMM
+internal import Glibc
 
 extension SimulatedVMM: BackupVMM {
     private struct Capture: DiskCapture {
@@ -31,6 +32,20 @@ extension SimulatedVMM: BackupVMM {
     }
 
     package func abortCapture() {}
+
+    package func copy(
+        _ disks: [(serial: String, path: String)], progress: @escaping @Sendable (Int64, Int64) -> Void
+    ) async throws {
+        for (disk, capture) in zip(disks, try capture(disks.map(\.serial), in: "", isIncremental: false)) {
+            let file = SharedDescriptor(try openFile(disk.path, [.writeOnly, .create, .exclusive]))
+            try check("ftruncate", disk.path) { ftruncate(file.raw, off_t(capture.size)) }
+            try await capture.read(on: BlockingPool()) { offset, _, bytes in
+                if let bytes { try SparseFile.write(bytes, to: file.raw, at: offset) }
+            }
+        }
+    }
+
+    package func abortCopy() {}
 }
 
 extension SimulatedHost.Process {

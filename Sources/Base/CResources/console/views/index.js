@@ -1,6 +1,7 @@
 // Every view, and the navigation.
 
 import { auditView } from "./audit.js";
+import { backupsView } from "./backups.js";
 import { eventsView } from "./events.js";
 import { imagesView } from "./images.js";
 import { networksView } from "./networks.js";
@@ -37,6 +38,7 @@ export const sections = [
       { view: volumesView, key: "d", icon: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0" },
       { view: networksView, key: "w", icon: "M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4" },
       { view: snapshotsView, key: "s", icon: "M3 8h4l2-3h6l2 3h4v11H3zM9 13a3 3 0 1 0 6 0 3 3 0 1 0-6 0" },
+      { view: backupsView, key: "b", icon: "M3 5h18v4H3zM5 9v10h14V9M10 13h4" },
     ],
   },
   {

@@ -90,6 +90,7 @@ function details(vm, nodes) {
     "Restart policy": spec.restart,
     Protected: spec.protected && "It cannot be deleted",
     Replica: status.replica && ["Updated ", time(status.replica.takenAt)],
+    "Backed up": time(status.backup?.takenAt),
     Created: time(metadata.createdAt),
     Started: time(status.startedAt),
     Expires: time(spec.expiresAt),

@@ -59,7 +59,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
             try await vm.store.updateStatus { if $0.migrated?.id != request.id { $0.migrated = outcome } }
         case .resumeMachine, .stopMachine, .killMachine, .deleteMachine, .buildImage, .deleteImage, .importKernel,
             .deleteKernel,
-            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot:
+            .createVolume, .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine:
             break
         }
     }
@@ -176,7 +176,7 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
         case .migrateMachine: return migrationVerdict(machine)
         case .deleteMachine: return nil
         case .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume, .resizeVolume, .deleteVolume,
-            .deleteSnapshot:
+            .deleteSnapshot, .backUpMachine:
             return Verdict(
                 state: .failed,
                 error: CoveyError(.internalError, "operation \(operation.spec.kind) does not apply to a VM"))
@@ -265,7 +265,7 @@ extension Operation {
             }
         case .createMachine, .startMachine, .restartMachine, .stopMachine, .killMachine, .deleteMachine, .pauseMachine,
             .resumeMachine, .suspendMachine, .buildImage, .deleteImage, .importKernel, .deleteKernel, .createVolume,
-            .resizeVolume, .deleteVolume, .deleteSnapshot:
+            .resizeVolume, .deleteVolume, .deleteSnapshot, .backUpMachine:
             return nil
         }
     }

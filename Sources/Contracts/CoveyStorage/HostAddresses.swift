@@ -1,11 +1,11 @@
-internal import CoveyModel
-internal import CoveySystem
+package import CoveyModel
+package import CoveySystem
 internal import Glibc
 
 /// Address lookups for requests that an ``AddressPolicy`` restricts. All calls block.
-enum HostAddresses {
+package enum HostAddresses {
     /// The addresses of a name or literal, in the system's order of preference; empty if it does not resolve.
-    static func resolve(_ name: String) -> [IPAddress] {
+    package static func resolve(_ name: String) -> [IPAddress] {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
@@ -15,7 +15,7 @@ enum HostAddresses {
     }
 
     /// The addresses of this host's interfaces.
-    static func local() throws(SystemError) -> [IPAddress] {
+    package static func local() throws(SystemError) -> [IPAddress] {
         var list: UnsafeMutablePointer<ifaddrs>?
         try check("getifaddrs") { getifaddrs(&list) }
         guard let list else { return [] }

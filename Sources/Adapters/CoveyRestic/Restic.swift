@@ -1,0 +1,123 @@
+package import CoveyModel
+package import CoveyStorage
+internal import CoveySystem
+internal import FoundationEssentials
+internal import Glibc
+internal import Synchronization
+
+/// Keeps backups in restic repositories, by running restic 0.14 or later.
+///
+/// A backup is two snapshots: the archive, and then the manifest. restic saves a snapshot of its standard input even if the
+/// writer has died, so only the manifest shows that the archive is complete.
+package struct Restic: BackupEngine {
+    private static let largestOutput = 64 << 20
+
+    private let commands: ResticCommands
+    /// restic needs about 100 MiB for its key derivation, so a tenant's short commands run one at a time.
+    private let queries = Turns<String>()
+
+    /// - Parameter scratch: A directory for temporary files, which is emptied when the daemon starts.
+    package init(scratch: String) {
+        commands = ResticCommands(scratch: scratch)
+        // A write to a restic that has exited must fail, and not end this process.
+        _ = signal(SIGPIPE, SIG_IGN)
+    }
+
+    package func prepare(_ access: BackupAccess) async throws -> BackupStoreStatus {
+        do {
+            _ = try await query(["cat", "config"], access)
+            return BackupStoreStatus(initialized: false)
+        } catch let failure as ResticFailure where failure.kind == .noRepository {
+            // This refuses a location that has a repository, in case that was only unreadable.
+            try await explained(access) { try await commands.run(["init"], access) }
+            return BackupStoreStatus(initialized: true)
+        } catch let failure as ResticFailure {
+            throw failure.error(for: access)
+        }
+    }
+
+    package func list(_ access: BackupAccess) async throws -> [StoredBackup] {
+        let output = try await explained(access) { try await query(["snapshots", "--json"], access) }
+        return try SnapshotTags.backups(inListing: output, of: access.store.metadata.name)
+    }
+
+    package func write(
+        _ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer
+    ) async throws {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .prettyPrinted]
+        let text = Array(try encoder.encode(manifest))
+        try await save(.archive, of: backup, to: access, archive)
+        try await save(.manifest, of: backup, to: access) { try writeAll($0, text) }
+    }
+
+    package func manifest(of stored: StoredBackup, in access: BackupAccess) async throws -> BackupManifest {
+        struct Format: Decodable { var version: Int }
+        let arguments = try Self.dump(.manifest, stored.manifest, of: stored)
+        let text = Data(try await explained(access) { try await query(arguments, access) })
+        do {
+            let version = try JSONDecoder().decode(Format.self, from: text).version
+            guard version <= BackupManifest.currentVersion else {
+                throw CoveyError(
+                    .unsupported, "backup \(stored.backup.id) has format \(version), which this version cannot read",
+                    remedy: "upgrade Covey")
+            }
+            return try JSONDecoder().decode(BackupManifest.self, from: text)
+        } catch is DecodingError {
+            throw CoveyError(
+                .corrupt, "the manifest of backup \(stored.backup.id) cannot be read", remedy: "use another backup")
+        }
+    }
+
+    package func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws {
+        let arguments = ["--no-lock"] + (try Self.dump(.archive, stored.archive, of: stored))
+        try await explained(access) { try await commands.run(arguments, access, .output(archive)) }
+    }
+
+    package func remove(_ backups: [StoredBackup], from access: BackupAccess) async throws {
+        let snapshots = backups.compactMap(\.manifest) + backups.compactMap(\.archive)
+        guard !snapshots.isEmpty else { return }
+        try await explained(access) {
+            try await commands.runLocking(["forget", "--prune"] + snapshots, access, patience: .seconds(60))
+        }
+    }
+
+    private func save(
+        _ part: SnapshotTags.Part, of backup: Backup, to access: BackupAccess, _ content: @escaping PipeTransfer
+    ) async throws {
+        let arguments =
+            ["backup", "--stdin", "--stdin-filename", part.file, "--host", "covey", "--force"]
+            + SnapshotTags.tags(of: backup, part).flatMap { ["--tag", $0] }
+        try await explained(access) {
+            try await commands.runLocking(arguments, access, .input(content), patience: .seconds(1800))
+        }
+    }
+
+    private static func dump(_ part: SnapshotTags.Part, _ snapshot: String?, of stored: StoredBackup) throws -> [String]
+    {
+        guard let snapshot else { throw CoveyError(.corrupt, "backup \(stored.backup.id) is incomplete") }
+        return ["dump", snapshot, "/\(part.file)"]
+    }
+
+    /// The output of a command that only reads. It takes no lock, so a read-only or a locked store can be restored from.
+    private func query(_ arguments: [String], _ access: BackupAccess) async throws -> [UInt8] {
+        let output = Mutex<[UInt8]>([])
+        let collect: PipeTransfer = { pipe in
+            while let part = try readSome(pipe), !part.isEmpty {
+                let count = output.withLock { bytes in
+                    bytes += part
+                    return bytes.count
+                }
+                guard count <= Self.largestOutput else { throw CoveyError(.exhausted, "restic printed over 64 MiB") }
+            }
+        }
+        try await queries.run(access.store.metadata.tenant) {
+            try await commands.run(["--no-lock"] + arguments, access, .output(collect))
+        }
+        return output.withLock { $0 }
+    }
+
+    private func explained<T>(_ access: BackupAccess, _ body: () async throws -> T) async throws -> T {
+        do { return try await body() } catch let failure as ResticFailure { throw failure.error(for: access) }
+    }
+}

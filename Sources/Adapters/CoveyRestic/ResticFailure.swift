@@ -1,0 +1,100 @@
+internal import CoveyModel
+internal import CoveySystem
+internal import FoundationEssentials
+
+/// A run of restic that failed. Its text may contain secrets until ``error(for:)`` has removed them.
+struct ResticFailure: Error {
+    enum Kind { case wrongPassword, refused, unreachable, full, locked, noRepository, damaged, other }
+
+    /// Before 0.17, restic exits with 1 for every failure, so only its text tells them apart. The first match counts.
+    private static let phrases: [(Kind, [String])] = [
+        (.wrongPassword, ["wrong password"]),
+        (.locked, ["repository is already locked"]),
+        (.full, ["no space left", "quota exceeded", "storage backend has reached"]),
+        (
+            .refused,
+            [
+                "access denied", "access key id", "signature we calculated", "permission denied",
+                "host key verification failed", "x509:",
+            ]
+        ),
+        (
+            .unreachable,
+            [
+                "connection refused", "connection reset", "connection closed", "connection lost", "no such host",
+                "timed out", "i/o timeout", "is unreachable", "no route to host", "broken pipe", "dial tcp",
+                "unable to start the sftp session",
+            ]
+        ),
+        (.noRepository, ["is there a repository at", "repository does not exist"]),
+        (
+            .damaged,
+            [
+                "ciphertext verification failed", "invalid data returned", "does not match", "not found in",
+                "does not exist", "no such file", "unexpected eof", "too short", "damaged",
+            ]
+        ),
+    ]
+
+    let kind: Kind
+    private let lines: [String]
+
+    init(_ ending: ProcessDescriptor.Ending?, errors: [UInt8]) {
+        var lines = Self.lines(of: errors)
+        if case .signalled(let number) = ending { lines.append("restic was killed by signal \(number)") }
+        let text = lines.joined(separator: "\n").lowercased()
+        kind = Self.phrases.first { $0.1.contains { text.contains($0) } }?.0 ?? .other
+        self.lines = lines
+    }
+
+    init(stalledFor limit: Duration, errors: [UInt8]) {
+        kind = .unreachable
+        lines = ["no data was transferred for \(limit.text)"] + Self.lines(of: errors).suffix(1)
+    }
+
+    func error(for access: BackupAccess) -> CoveyError {
+        let name = access.store.metadata.name
+        let store = "backup store \(name)"
+        var error =
+            switch kind {
+            case .wrongPassword:
+                CoveyError(
+                    .denied, "the password of \(store) is wrong",
+                    remedy: "use the one that its repository was created with")
+            case .refused:
+                CoveyError(
+                    .denied, "access to \(store) was refused",
+                    remedy: "check its credentials, and the server's certificate or host key")
+            case .unreachable:
+                CoveyError(
+                    .unavailable, "\(store) cannot be reached",
+                    remedy: "check its server and the node's network, and try again")
+            case .full:
+                CoveyError(
+                    .exhausted, "no space is left in \(store), or on the node's disk",
+                    remedy: "free space, and try again")
+            case .locked:
+                CoveyError(
+                    .conflict, "\(store) is locked by another backup or deletion",
+                    remedy: "try again later; the lock of a dead host expires after 30 minutes", retryable: true)
+            case .noRepository:
+                CoveyError(
+                    .notFound, "\(store) has no repository at \(access.store.spec.location)",
+                    remedy: "check the location; a directory must be mounted on every node")
+            case .damaged:
+                CoveyError(
+                    .corrupt, "a file in \(store) is damaged or missing",
+                    remedy: "use another backup, and examine the store: restic check --read-data")
+            case .other: CoveyError(.failure, "restic failed on \(store)")
+            }
+        error.resource = ResourceReference("backup store", name)
+        guard let line = lines.first(where: { $0.hasPrefix("Fatal:") }) ?? lines.first else { return error }
+        let detail = access.credentials.secrets.reduce(line) { $0.replacing($1, with: "***") }
+        error.causes = [String(detail.prefix(400))]
+        return error
+    }
+
+    private static func lines(of bytes: [UInt8]) -> [String] {
+        String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isNewline).map(String.init)
+    }
+}

@@ -1,0 +1,68 @@
+internal import CoveyModel
+internal import CoveyStorage
+internal import FoundationEssentials
+
+/// The tags of restic's snapshots, from which backups are listed without reading their data.
+enum SnapshotTags {
+    /// Which of a backup's two snapshots it is.
+    enum Part: String {
+        case archive, manifest
+
+        /// The snapshot's one file.
+        var file: String {
+            switch self {
+            case .archive: "disks.tar"
+            case .manifest: "manifest.json"
+            }
+        }
+    }
+
+    private struct Snapshot: Decodable {
+        var id: String
+        var tags: [String]?
+    }
+
+    private static let prefix = "covey."
+
+    static func tags(of backup: Backup, _ part: Part) -> [String] {
+        [
+            "backup=\(backup.id)", "part=\(part.rawValue)", "vm=\(backup.vm)", "vm-id=\(backup.vmID)",
+            "tenant=\(backup.tenant)", "taken=\(backup.takenAt.milliseconds)", "size=\(backup.size.bytes)",
+            "scheduled=\(backup.scheduled)",
+        ].map { prefix + $0 }
+    }
+
+    /// Reads the output of `restic snapshots --json`. Snapshots of other programs are left out.
+    static func backups(inListing output: [UInt8], of store: String) throws -> [StoredBackup] {
+        let snapshots: [Snapshot]
+        do { snapshots = try JSONDecoder().decode([Snapshot]?.self, from: Data(output)) ?? [] } catch {
+            throw CoveyError(.corrupt, "restic's list of backup store \(store) cannot be read", cause: error)
+        }
+        var found: [BackupID: StoredBackup] = [:]
+        for snapshot in snapshots where snapshot.id.count == 64 && snapshot.id.allSatisfy(\.isHexDigit) {
+            guard let (backup, part) = read(snapshot.tags ?? [], store: store) else { continue }
+            switch part {
+            case .archive: found[backup.id, default: StoredBackup(backup)].archive = snapshot.id
+            case .manifest: found[backup.id, default: StoredBackup(backup)].manifest = snapshot.id
+            }
+        }
+        return found.values.sorted { ($0.backup.takenAt, $0.backup.id) < ($1.backup.takenAt, $1.backup.id) }
+    }
+
+    private static func read(_ tags: [String], store: String) -> (Backup, Part)? {
+        func value(_ name: String) -> String? {
+            let start = "\(prefix)\(name)="
+            return tags.first { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count)) }
+        }
+        // Up to the year 9999, as the API's timestamps.
+        guard let id = value("backup").flatMap({ BackupID($0) }), let part = value("part").flatMap(Part.init),
+            let vm = value("vm"), let vmID = value("vm-id").flatMap({ MachineID($0) }), let tenant = value("tenant"),
+            let taken = value("taken").flatMap({ Int64($0) }), (0..<253_402_300_800_000).contains(taken),
+            let size = value("size").flatMap({ Int64($0) }), size >= 0
+        else { return nil }
+        let backup = Backup(
+            id: id, store: store, vm: vm, vmID: vmID, tenant: tenant, takenAt: Timestamp(milliseconds: taken),
+            size: ByteCount(size), scheduled: value("scheduled") == "true")
+        return (backup, part)
+    }
+}

@@ -1,0 +1,29 @@
+package import CoveyModel
+internal import CoveyNode
+package import CoveyServer
+internal import CoveyStorage
+
+extension LocalGateway {
+    package func backups(on node: NodeID) async throws -> any BackupGateway {
+        try await check(node)
+        return LocalBackups(engine: try agent.backupReader.engine(), reader: agent.backupReader)
+    }
+}
+
+private struct LocalBackups: BackupGateway {
+    let engine: any BackupEngine
+    let reader: BackupReader
+
+    func download(
+        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+    ) async throws {
+        try await reader.download(
+            stored, contents, from: access, disks: "\(disks)", kernel: kernel?.description, progress: progress)
+    }
+
+    func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) async throws
+    {
+        try await reader.addVolume(index, in: "\(disks)", metadata, format: format)
+    }
+}

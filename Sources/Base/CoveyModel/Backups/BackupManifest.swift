@@ -1,0 +1,37 @@
+/// Describes a backup's archive, and all that is needed to create its VM on a new host.
+///
+/// Whoever controls a store can write it, so a restore checks it like any request.
+package struct BackupManifest: Hashable, Codable, Sendable {
+    /// The newest format that this version reads.
+    package static let currentVersion = 1
+
+    package var version = BackupManifest.currentVersion
+    package var contents: BackupContents
+    package var architecture: Architecture
+    package var machine: VirtualMachine
+    /// The image's command and environment. Its files are part of the root disk.
+    package var configuration: ImageConfiguration
+    /// `sha256:` and the digest of the kernel's ELF file.
+    package var kernelDigest: String
+    /// The networks that the VM was on.
+    package var networks: [Network]
+
+    package init(
+        contents: BackupContents, architecture: Architecture, machine: VirtualMachine,
+        configuration: ImageConfiguration, kernelDigest: String, networks: [Network]
+    ) {
+        self.contents = contents
+        self.architecture = architecture
+        self.machine = machine
+        self.configuration = configuration
+        self.kernelDigest = kernelDigest
+        self.networks = networks
+    }
+}
+
+extension MachineSpec {
+    /// What the VM has and its backups lack, for people.
+    package var omittedFromBackups: [String] {
+        shares.map { "the shared directory \($0.hostPath)" } + (scratch == nil ? [] : ["the scratch disk's contents"])
+    }
+}

@@ -1,0 +1,39 @@
+/// Periodic backups of a VM, which its node makes.
+package struct BackupSchedule: Hashable, Codable, Sendable {
+    /// The store's name.
+    package var store: String
+    package var everyMilliseconds: Int64
+    /// How many scheduled backups stay.
+    package var keep: Int
+    /// When the schedule was set.
+    package var since: Timestamp
+    /// Backups from before this instant never expire. A restore of the cluster's state sets it.
+    package var retainsBefore: Timestamp?
+
+    /// Errors: ``ErrorCode/invalid``.
+    package init(store: String, every: Duration, keep: Int, since: Timestamp) throws(CoveyError) {
+        guard every >= .seconds(60), every <= .seconds(366 * 86_400) else {
+            throw CoveyError(.invalid, "--every \(every.text) is out of range", remedy: "use 1m to 366d, such as 1h")
+        }
+        guard (1...1000).contains(keep) else {
+            throw CoveyError(.invalid, "--keep \(keep) is out of range", remedy: "use 1 to 1000")
+        }
+        self.store = store
+        everyMilliseconds = every.wholeMilliseconds
+        self.keep = keep
+        self.since = since
+    }
+
+    package var every: Duration { .milliseconds(everyMilliseconds) }
+
+    /// Those of a store's complete backups that exceed ``keep``.
+    ///
+    /// - Parameter newest: The one that was just made, which stays even if a clock has gone back.
+    package func expired(among backups: [Backup], after newest: Backup) -> [BackupID] {
+        backups
+            .filter { $0.scheduled && $0.vmID == newest.vmID && $0.tenant == newest.tenant && $0.id != newest.id }
+            .filter { $0.takenAt >= retainsBefore ?? $0.takenAt }
+            .sorted { $0.takenAt < $1.takenAt }
+            .dropLast(keep - 1).map(\.id)
+    }
+}

@@ -1,0 +1,109 @@
+/// The request that creates the VM of a backup again. It lacks the image, kernel and volumes.
+package struct RestoredMachine: Sendable {
+    package var request: MachineRequest
+    /// What differs from the original, for people.
+    package private(set) var notes: [String] = []
+
+    /// The VM as it was, but stopped, and without anything that deletes it or gives it access to the host.
+    package init(_ manifest: BackupManifest, name: String, isInCluster: Bool) {
+        let original = manifest.machine
+        let spec = original.spec
+        // A copy beside the original must not take its place in a stack, or its DNS names.
+        let isReplacement = name == original.metadata.name
+        request = MachineRequest(settingsOf: spec)
+        request.name = name
+        request.noStart = true
+        request.disk = manifest.contents.rootDisk
+        request.labels = isReplacement ? original.metadata.labels : original.metadata.copiedLabels
+        request.labels[Pool.label] = nil
+        // The root disk has them, perhaps changed since.
+        if original.status.hasFiles == true { request.files = [] }
+        request.networks = spec.networks.map { old in
+            var attachment = NetworkAttachment(network: old.network)
+            if isReplacement { attachment.aliases = old.aliases }
+            return attachment
+        }
+        request.runtime?.dockerSocket = nil
+        request.placement = (isInCluster ? spec.placement : spec.placement?.inherited) ?? Placement()
+        request.placement.node = nil
+        request.placement.nodeID = nil
+        if request.placement.strategy == .manual { request.placement.strategy = nil }
+
+        notes = spec.omittedFromBackups.map { "a backup does not have \($0)" }
+        if spec.runtime?.dockerSocket != nil { notes.append("the Docker socket is not restored") }
+        if spec.isHighlyAvailable, !isInCluster { notes.append("failover is off, since this host is in no cluster") }
+        if spec.backups != nil || spec.snapshots != nil {
+            notes.append("its schedules are not restored: see covey backup schedule and covey snapshot schedule")
+        }
+    }
+
+    /// Makes it a VM that reaches nothing, and that the daemon deletes when it stops, or at the latest after `limit`.
+    package mutating func isolate(for limit: Duration) {
+        request.networks = []
+        request.ports = []
+        request.clusterPorts = []
+        request.egress = nil
+        request.networkLimit = nil
+        request.labels = [:]
+        request.annotations = nil
+        request.placement = Placement()
+        request.restart = .never
+        request.protected = false
+        request.startAtBoot = false
+        request.claimsAtStart = false
+        request.idleStop = nil
+        request.removeWhenStopped = true
+        request.ttl = limit
+        notes = []
+    }
+
+    /// Gives up its host ports. Returns false if it has none.
+    package mutating func dropPorts(because reason: String) -> Bool {
+        let ports = request.ports + request.clusterPorts
+        guard !ports.isEmpty else { return false }
+        notes.append("its ports are not published (\(ports.map(\.description).joined(separator: ", "))): \(reason)")
+        request.ports = []
+        request.clusterPorts = []
+        return true
+    }
+
+    package mutating func note(_ text: String) { notes.append(text) }
+}
+
+extension MachineRequest {
+    /// The options of a spec that refer to no other resource.
+    fileprivate init(settingsOf spec: MachineSpec) {
+        self.init(image: spec.image)
+        cpus = spec.cpus
+        memory = spec.memory
+        scratch = spec.scratch
+        ports = spec.declaredPorts
+        clusterPorts = spec.clusterPorts
+        egress = spec.egress
+        networkLimit = spec.networkLimit
+        diskLimit = spec.diskLimit
+        driver = spec.driver
+        accel = spec.accel
+        nested = spec.nested
+        restart = spec.restart
+        program = spec.program
+        environment = spec.environment
+        files = spec.files
+        sshKeys = spec.sshKeys
+        ready = spec.ready
+        readyProbe = spec.readyProbe
+        stopTimeout = spec.stopTimeout
+        description = spec.description
+        protected = spec.protected
+        health = spec.health
+        imageHealth = spec.health == nil ? .removal : nil
+        runtime = spec.runtime
+        idleStop = spec.idleStop
+        startAtBoot = spec.startAtBoot
+        onHostShutdown = spec.onHostShutdown
+        cpuLimit = spec.cpuLimit
+        claimsAtStart = spec.claimsAtStart
+        forksVolumes = spec.forksVolumes
+        annotations = spec.annotations
+    }
+}

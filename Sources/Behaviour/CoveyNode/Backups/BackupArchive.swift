@@ -1,0 +1,100 @@
+internal import CoveyArchive
+internal import CoveyModel
+internal import CoveyStorage
+internal import CoveySystem
+internal import Glibc
+
+/// A backup's data: a tar archive of sparse files, which GNU tar can unpack too. All calls block.
+struct BackupArchive: Sendable {
+    static let root = "root.img"
+    static let kernel = "vmlinux"
+    /// The kernel's tools disk, which has its modules.
+    static let modules = "tools.ext4"
+    /// By its position in the manifest.
+    static func volume(_ index: Int) -> String { "volume-\(index).img" }
+
+    private static let chunk: Int64 = 1 << 20
+
+    private let files: [PackedFile]
+
+    /// Opens files that nobody writes to.
+    init(_ files: [(name: String, path: String)]) throws {
+        self.files = try files.map { try PackedFile($0.path, as: $0.name) }
+    }
+
+    /// The bytes of its files, without holes.
+    var size: ByteCount { ByteCount(files.flatMap(\.entry.data).reduce(0) { $0 + $1.length }) }
+
+    /// - Parameter progress: Gets how much of ``size`` is written.
+    func write(to pipe: Int32, progress: (Int64) -> Void) throws {
+        var done: Int64 = 0
+        for file in files {
+            try writeAll(pipe, TarHeader.bytes(file.entry))
+            for piece in file.entry.data {
+                var offset = piece.offset
+                while offset < piece.offset + piece.length {
+                    let bytes = try file.read(at: offset, limit: min(Self.chunk, piece.offset + piece.length - offset))
+                    try writeAll(pipe, bytes)
+                    offset += Int64(bytes.count)
+                    done += Int64(bytes.count)
+                    progress(done)
+                }
+            }
+            try writeAll(pipe, file.padding)
+        }
+        try writeAll(pipe, TarHeader.end)
+    }
+
+    /// A file that is taken from an archive.
+    struct Wanted: Sendable {
+        var path: String
+        /// The lengths that it may have.
+        var sizes: ClosedRange<Int64>
+    }
+
+    /// Reads an archive to its end, and writes and syncs the wanted files. Errors: ``ErrorCode/corrupt``.
+    ///
+    /// - Parameter progress: Gets the bytes that were read.
+    static func read(_ wanted: [String: Wanted], from pipe: Int32, progress: @escaping (Int64) -> Void) throws {
+        let reader = TarReader(pipe)
+        reader.onProgress = progress
+        var missing = wanted
+        do {
+            while let entry = try reader.next() {
+                let name = String(decoding: entry.name, as: UTF8.self)
+                guard entry.kind == .file, let target = missing.removeValue(forKey: name) else { continue }
+                guard target.sizes.contains(entry.size) else { throw damaged("\(name) has the wrong size") }
+                try write(entry, of: reader, to: target.path)
+            }
+        } catch let error as CoveyError where error.code == .unavailable || error.code == .invalid {
+            throw damaged(error.message)
+        }
+        if let name = missing.keys.min() { throw damaged("\(name) is missing") }
+    }
+
+    private static func write(_ entry: TarEntry, of reader: TarReader, to path: String) throws {
+        let file = try openFile(path, [.writeOnly, .create, .truncate, .noFollow])
+        try check("ftruncate", path) { ftruncate(file.raw, off_t(entry.size)) }
+        for piece in entry.data {
+            var offset = piece.offset
+            while offset < piece.offset + piece.length {
+                let bytes = try reader.data(limit: piece.offset + piece.length - offset)
+                try writeAll(file.raw, bytes, at: Int(offset), path)
+                offset += Int64(bytes.count)
+            }
+        }
+        try check("fsync", path) { fsync(file.raw) }
+    }
+
+    private static func damaged(_ what: String) -> CoveyError {
+        CoveyError(.corrupt, "the backup's archive is damaged: \(what)", remedy: "use another backup")
+    }
+}
+
+extension MachineHost {
+    /// Errors: ``ErrorCode/unsupported`` for a host without one.
+    func backupEngine() throws(CoveyError) -> any BackupEngine {
+        guard let backups else { throw CoveyError(.unsupported, "this node has no backup engine") }
+        return backups
+    }
+}

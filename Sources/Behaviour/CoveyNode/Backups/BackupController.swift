@@ -1,0 +1,170 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveySystem
+internal import Logging
+internal import Synchronization
+
+/// Carries out this node's backup operations, one at a time for each tenant.
+final class BackupController: Sendable {
+    private typealias Work = Task<BackupWriter.Written, any Error>
+
+    let scheduler: BackupScheduler
+    private let node: NodeContext
+    private let repositories: Repositories
+    private let writer: BackupWriter
+    private let progress: ProgressBoard
+    private let loop: ControllerLoop<Operation>
+    private let turns = Turns<String>()
+    /// By the operation's target id.
+    private let running = Mutex<[String: Work]>([:])
+
+    init(_ node: NodeContext, repositories: Repositories, writer: BackupWriter, progress: ProgressBoard) {
+        self.node = node
+        self.repositories = repositories
+        self.writer = writer
+        self.progress = progress
+        scheduler = BackupScheduler(node, repositories: repositories)
+        loop = ControllerLoop(node, isConcurrent: true)
+    }
+
+    /// Runs until it is cancelled.
+    func run() async throws {
+        async let scheduling: Void = scheduler.run()
+        try await loop.run { id in
+            if let operation = try await ifFound({ try await self.repositories.operations.get(id) }) {
+                try await self.reconcile(operation)
+            }
+            return nil
+        }
+        try await scheduling
+    }
+
+    /// Handles a new or cancelled operation.
+    func deliver(_ operation: Operation) {
+        if operation.spec.cancelRequested { running.withLock { $0[operation.spec.targetID] }?.cancel() }
+        loop.enqueue(operation.metadata.id)
+    }
+
+    /// Whether a backup is waiting or being made, by its id.
+    func isBusy(_ id: String) -> Bool { running.withLock { $0[id] != nil } }
+
+    private func reconcile(_ operation: Operation) async throws {
+        guard !operation.status.state.isFinal, operation.spec.node == node.id, let request = operation.spec.backup
+        else {
+            return
+        }
+        defer { scheduler.wake(request.machine) }
+        defer { progress.clear(operation.spec.targetID) }
+        guard operation.status.state == .pending else {
+            let error = CoveyError(
+                .failure, "the daemon stopped during the backup of \(operation.spec.target)",
+                remedy: "back it up again; earlier backups are not affected")
+            return try await fail(operation, request, error)
+        }
+        let result = await attempt(operation, request)
+        // The daemon is stopping. The next one reports that.
+        try Task.checkCancellation()
+        switch result {
+        case .success(let written): try await succeed(operation, written)
+        case .failure(let fault as FaultInjected): throw fault
+        case .failure(is MachineRebound): try await follow(operation, request)
+        case .failure(let error): try await node.overOutages { try await fail(operation, request, .wrapping(error)) }
+        }
+    }
+
+    private func attempt(_ operation: Operation, _ request: BackupRequest) async -> Result<
+        BackupWriter.Written, any Error
+    > {
+        let target = operation.spec.targetID
+        // It is registered before it can look for a cancellation.
+        let work = running.withLock { running in
+            let work = Work { try await self.write(operation, request) }
+            running[target] = work
+            return work
+        }
+        defer { running.withLock { $0[target] = nil } }
+        return await withTaskCancellationHandler {
+            await work.result
+        } onCancel: {
+            work.cancel()
+        }
+    }
+
+    private func write(_ operation: Operation, _ request: BackupRequest) async throws -> BackupWriter.Written {
+        let operations = repositories.operations
+        let target = operation.spec.targetID
+        guard let id = BackupID(target), try await !operations.get(operation.metadata.id).spec.cancelRequested else {
+            throw CancellationError()
+        }
+        return try await turns.run(operation.metadata.tenant) {
+            try await operations.updateStatus(operation.metadata.id) { $0.state = .running }
+            return try await writer.write(id, request, in: Tenant(operation.metadata.tenant)) { [progress] stage in
+                progress.report(target, stage)
+            }
+        }
+    }
+
+    private func succeed(_ operation: Operation, _ written: BackupWriter.Written) async throws {
+        let backup = written.backup
+        let machine = written.machine
+        try await node.overOutages {
+            try await repositories.backupRequests.record(for: backup.vmID) { stored in
+                var status = stored ?? BackupStatus()
+                status.lastBackup = backup.id
+                status.takenAt = backup.takenAt
+                status.lastError = nil
+                status.failedAt = nil
+                if backup.scheduled {
+                    status.scheduledAt = backup.takenAt
+                    status.afterRun = machine.status.phase.holdsNothing ? machine.status.runGeneration : nil
+                    status.generation = machine.metadata.generation
+                }
+                stored = status
+            }
+            try await finish(operation, .succeeded, nil)
+        }
+        do { try await turns.run(backup.tenant) { try await writer.expire(after: backup) } } catch let error
+            as CoveyError
+        {
+            // The next backup tries again.
+            node.logger.warning("cannot delete old backups", metadata: ["vm": "\(backup.vmID)", "error": "\(error)"])
+        }
+    }
+
+    private func fail(_ operation: Operation, _ request: BackupRequest, _ error: CoveyError) async throws {
+        let isCancelled = try await repositories.operations.get(operation.metadata.id).spec.cancelRequested
+        let failure = isCancelled ? CoveyError(.cancelled, "it was cancelled") : error
+        // A schedule would otherwise start the next one at once.
+        if !isCancelled || request.scheduled {
+            try await repositories.backupRequests.record(for: request.machine) { [now = node.clock.now()] stored in
+                var status = stored ?? BackupStatus()
+                status.lastError = failure
+                status.failedAt = now
+                stored = status
+            }
+        }
+        try await finish(operation, isCancelled ? .cancelled : .failed, isCancelled ? nil : error)
+    }
+
+    /// Hands the operation to the node that its VM has moved to.
+    private func follow(_ operation: Operation, _ request: BackupRequest) async throws {
+        let machine = try await ifFound { try await repositories.machines.get(request.machine) }
+        guard let target = machine?.status.node else {
+            let error = CoveyError(
+                .conflict, "\(operation.spec.target) has lost its node", remedy: "see covey vm explain")
+            return try await fail(operation, request, error)
+        }
+        try await repositories.backupRequests.reassign(operation.metadata.id, to: target)
+    }
+
+    private func finish(_ operation: Operation, _ state: OperationState, _ error: CoveyError?) async throws {
+        do {
+            try await repositories.operations.updateStatus(operation.metadata.id) { status in
+                status.state = state
+                status.error = error
+            }
+        } catch let error as CoveyError where error.code == .conflict || error.code == .notFound {
+            // A restore of the store or the removal of this node has ended it.
+        }
+    }
+}

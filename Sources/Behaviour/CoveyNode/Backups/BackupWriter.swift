@@ -1,0 +1,108 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveyStorage
+internal import CoveySystem
+
+/// Backs up a VM of this node, and applies its retention count.
+struct BackupWriter: Sendable {
+    /// A backup that is complete in its store, and its VM at that instant.
+    struct Written: Sendable {
+        var backup: Backup
+        var machine: VirtualMachine
+    }
+
+    private let host: MachineHost
+    private let node: NodeContext
+    private let copies: DiskCopies
+    private var repositories: Repositories { host.repositories }
+
+    init(_ services: NodeServices) {
+        host = services.host
+        node = services.node
+        copies = services.diskCopies
+    }
+
+    /// Errors: ``MachineRebound`` if the VM has moved before its disks were copied.
+    func write(
+        _ id: BackupID, _ request: BackupRequest, in tenant: Tenant,
+        progress: @escaping @Sendable (OperationStage) -> Void
+    ) async throws -> Written {
+        let engine = try host.backupEngine()
+        let access = try await access(to: request.store, in: tenant)
+        let report = { @Sendable (stage: String, done: Int64, total: Int64) in
+            progress(OperationStage(name: stage, state: .running, done: done, total: total, unit: "bytes"))
+        }
+        return try await copies.withCopies(of: request.machine, .all, progress: { report("copy", $0, $1) }) { disks in
+            try node.faults.reach("backup.copied")
+            let (manifest, archive) = try await describe(disks)
+            let metadata = disks.machine.metadata
+            let size = archive.size
+            let backup = Backup(
+                id: id, store: request.store, vm: metadata.name, vmID: metadata.id, tenant: metadata.tenant,
+                takenAt: disks.takenAt, size: size, scheduled: request.scheduled)
+            progress(OperationStage(name: "copy", state: .done))
+            try await engine.write(backup, manifest, to: access) { pipe in
+                try archive.write(to: pipe) { report("upload", $0, size.bytes) }
+            }
+            return Written(backup: backup, machine: disks.machine)
+        }
+    }
+
+    /// Deletes the VM's scheduled backups beyond its retention count, and what its interrupted backups have left.
+    func expire(after newest: Backup) async throws {
+        let engine = try host.backupEngine()
+        let access = try await access(to: newest.store, in: Tenant(newest.tenant))
+        let own = try await engine.list(access).filter { $0.backup.vmID == newest.vmID }
+        // Read last, since the user may have raised the count meanwhile.
+        let schedule = try await ifFound { try await repositories.machines.get(newest.vmID) }?.spec.backups
+        let applies = newest.scheduled && schedule?.store == newest.store
+        let complete = own.filter(\.isComplete).map(\.backup)
+        let expired = applies ? schedule?.expired(among: complete, after: newest) ?? [] : []
+        var garbage = own.filter { expired.contains($0.backup.id) }
+        for partial in own where !partial.isComplete {
+            // The node that the VM has left may be about to write its manifest.
+            let operation = try await repositories.operations.latest(.backUpMachine, target: "\(partial.backup.id)")
+            if operation?.status.state == .failed || operation?.status.state == .cancelled { garbage.append(partial) }
+        }
+        try await engine.remove(garbage, from: access)
+    }
+
+    private func access(to store: String, in tenant: Tenant) async throws -> BackupAccess {
+        try await repositories.backupStores.access(to: repositories.backupStores.single(store, in: tenant))
+    }
+
+    private func describe(_ disks: CopiedDisks) async throws -> (BackupManifest, BackupArchive) {
+        let spec = disks.machine.spec
+        guard let root = disks.root, let imageID = spec.imageID, let kernelID = spec.kernelID else {
+            throw CoveyError(.internalError, "the VM has no root disk, image or kernel")
+        }
+        let image = try await repositories.images.get(imageID)
+        let kernel = try await host.kernels.kernel(kernelID)
+        var files = [
+            (name: BackupArchive.kernel, path: kernel.elf), (BackupArchive.modules, kernel.tools),
+            (BackupArchive.root, root),
+        ]
+        var volumes: [BackupVolume] = []
+        for mount in spec.declaredVolumes {
+            guard let id = mount.volumeID, let path = disks.volumes[id] else { continue }
+            let volume = try await repositories.volumes.get(id)
+            files.append((BackupArchive.volume(volumes.count), path))
+            volumes.append(
+                BackupVolume(
+                    name: volume.metadata.name, labels: volume.metadata.labels, size: try await size(of: path),
+                    format: volume.spec.format, path: mount.path, readOnly: mount.readOnly))
+        }
+        var networks: [Network] = []
+        for id in spec.networks.compactMap(\.networkID) { networks.append(try await repositories.networks.get(id)) }
+        let contents = BackupContents(
+            image: spec.image, kernel: kernel.release, rootDisk: try await size(of: root), volumes: volumes)
+        let manifest = BackupManifest(
+            contents: contents, architecture: image.spec.architecture, machine: disks.machine,
+            configuration: image.status.configuration, kernelDigest: kernel.digest, networks: networks)
+        return (manifest, try await node.pool.run { [files] in try BackupArchive(files) })
+    }
+
+    private func size(of path: String) async throws -> ByteCount {
+        ByteCount(try await node.pool.run { try FileFacts(path).size })
+    }
+}

@@ -1,0 +1,213 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveySystem
+internal import CoveyVMM
+internal import Logging
+internal import Synchronization
+
+/// Which of a VM's disks are copied.
+enum DiskSelection: Hashable, Sendable {
+    /// The root disk and every volume.
+    case all
+    case volume(VolumeID)
+}
+
+/// Sparse raw files with a VM's disks at one instant. They are not synced.
+struct CopiedDisks: Sendable {
+    /// The VM at that instant.
+    var machine: VirtualMachine
+    var takenAt: Timestamp
+    /// Nil unless all disks were selected.
+    var root: String?
+    var volumes: [VolumeID: String]
+}
+
+/// Copies the disks of a VM as they are at one instant. A running guest is flushed, and is not paused.
+///
+/// A VMM cannot save, migrate or change its disks while it copies. A copy is marked before it reads the VM's spec, and the
+/// worker looks for the mark after it has read the spec, so one of them waits for the other.
+final class DiskCopies: Sendable {
+    typealias Progress = @Sendable (_ done: Int64, _ total: Int64) -> Void
+
+    /// How long a copy waits for a VM that is starting, stopping, being saved or moving.
+    private static let patience = Duration.seconds(600)
+    private static let flushLimit = Duration.seconds(60)
+    private static let pollInterval = Duration.milliseconds(250)
+
+    private let node: NodeContext
+    private let machines: NodeMachines
+    private let idle: IdleDisks
+    private let workers = CallbackSlot<@Sendable (MachineID) -> MachineContext?>()
+    private let turns = Turns<MachineID>()
+    private let marked = Mutex<Set<MachineID>>([])
+
+    init(_ node: NodeContext, machines: NodeMachines, idle: IdleDisks) {
+        self.node = node
+        self.machines = machines
+        self.idle = idle
+    }
+
+    func findWorkers(by lookup: @escaping @Sendable (MachineID) -> MachineContext?) { workers.set(lookup) }
+
+    /// Whether a VM's VMM may be copying. Its worker is woken when that has ended.
+    func usesVMM(of id: MachineID) -> Bool { marked.withLock { $0.contains(id) } }
+
+    /// Gives `body` the copies, and then removes them.
+    ///
+    /// - Parameter progress: Gets the position in the disks, holes included.
+    /// - Throws: ``MachineRebound`` if the VM is on another node; ``ErrorCode/exhausted`` without room for the copies.
+    func withCopies<T>(
+        of id: MachineID, _ selection: DiskSelection, progress: @escaping Progress,
+        _ body: (CopiedDisks) async throws -> T
+    ) async throws -> T {
+        let directory = "\(node.layout.diskCopies)/\(id).\(UInt64.random(in: .min ... .max))"
+        let result: T
+        do {
+            let copies = try await turns.run(id) { try await copy(id, selection, to: directory, progress) }
+            result = try await body(copies)
+        } catch let error where !(error is FaultInjected) {
+            try await remove(directory)
+            throw error
+        }
+        try await remove(directory)
+        return result
+    }
+
+    /// Marks the VMs whose copies the last daemon left, and returns those directories. It must precede all workers.
+    func open() async throws -> [MachineID: [String]] {
+        let parent = node.layout.diskCopies
+        var left: [MachineID: [String]] = [:]
+        for name in try await node.pool.run({ try listFolder(parent) }) {
+            if let id = MachineID(String(name.prefix(36))) { left[id, default: []].append("\(parent)/\(name)") }
+        }
+        marked.withLock { [left] in $0.formUnion(left.keys) }
+        return left
+    }
+
+    /// Ends the jobs that those copies have left in VMMs, and removes their files.
+    func cleanUp(after interrupted: [MachineID: [String]]) async throws {
+        for (id, directories) in interrupted {
+            do {
+                try await turns.run(id) { try await abortCopy(of: id) }
+                for directory in directories { try await remove(directory) }
+            } catch let error where !(error is CancellationError) {
+                node.logger.warning("cannot clean up a disk copy", metadata: ["vm": "\(id)", "error": "\(error)"])
+            }
+        }
+    }
+
+    private func abortCopy(of id: MachineID) async throws {
+        defer { unmark(id) }
+        let machine = try await node.overOutages { try await ifFound { try await machines.get(id) } }
+        let deadline = node.clock.uptime() + Self.patience
+        // The agent creates its workers when it has listed its VMs.
+        while machine?.status.node == node.id, node.clock.uptime() < deadline,
+            workers.callback?(id)?.slot.state.hasTriedRecovery != true
+        {
+            try await node.clock.sleep(Self.pollInterval)
+        }
+        try await (workers.callback?(id)?.run?.vmm as? any BackupVMM)?.abortCopy()
+    }
+
+    private func copy(
+        _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping Progress
+    ) async throws -> CopiedDisks {
+        let deadline = node.clock.uptime() + Self.patience
+        try await node.pool.run { try makeFolder(directory) }
+        while true {
+            let machine = try await machines.writer(id).load()
+            try machine.checkBackup()
+            let copies =
+                machine.status.phase.holdsNothing
+                ? try await idle.copy(id, selection, to: directory, progress)
+                : try await copyRunning(id, selection, to: directory, progress)
+            if let copies { return copies }
+            guard node.clock.uptime() < deadline else {
+                let name = machine.metadata.name
+                throw CoveyError(
+                    .deadline, "vm \(name) was busy for \(Self.patience.text), so its disks were not copied",
+                    remedy: "see what it is doing: covey vm explain \(name)", resource: ResourceReference("vm", name))
+            }
+            try await node.clock.sleep(Self.pollInterval)
+        }
+    }
+
+    /// Nil while the VM is busy.
+    private func copyRunning(
+        _ id: MachineID, _ selection: DiskSelection, to directory: String, _ progress: @escaping Progress
+    ) async throws -> CopiedDisks? {
+        // Marking a VM that is known to be busy could hold up what it is doing.
+        guard try await machines.get(id).isSteady else { return nil }
+        marked.withLock { _ = $0.insert(id) }
+        defer { unmark(id) }
+        let machine = try await machines.writer(id).load()
+        guard machine.isSteady, let run = workers.callback?(id)?.run, run.generation == machine.status.runGeneration,
+            !run.state.isSaving, !run.state.isGoingDown
+        else { return nil }
+        let name = machine.metadata.name
+        guard let vmm = run.vmm as? any BackupVMM else {
+            throw CoveyError(
+                .unsupported, "the \(run.vmm.handle.driver.rawValue) driver cannot copy the disks of a running VM",
+                remedy: "stop it first: covey vm stop \(name)", resource: ResourceReference("vm", name))
+        }
+        var copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
+        let written = machine.spec.volumes.filter { !$0.readOnly }.compactMap(\.volumeID).filter(
+            machine.status.volumes.contains)
+        let others = copies.volumes.filter { !written.contains($0.key) }
+        var disks = written.compactMap { volume in copies.volumes[volume].map { (serial: volume.serial, path: $0) } }
+        if let root = copies.root { disks.append((DiskPlan.rootSerial, root)) }
+        // A write of the guest fails if the old content of its block cannot be saved first.
+        try await idle.requireRoom(for: copies, in: directory)
+        guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
+        if !run.state.isPaused { await flush(run, of: name) }
+        copies.takenAt = node.clock.now()
+        do { if !disks.isEmpty { try await vmm.copy(disks, progress: progress) } } catch let error as CoveyError
+            where !Task.isCancelled
+        {
+            if error.code == .failure, try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
+                throw CoveyError.diskFull("the disks of vm \(name) cannot be copied")
+            }
+            throw CoveyError(
+                .failure, "the disks of vm \(name) cannot be copied", remedy: "check that it still runs, and try again",
+                resource: ResourceReference("vm", name), cause: error)
+        }
+        return copies
+    }
+
+    /// A guest that does not respond is copied as it is, like after a power cut, which keeps all that it has synced.
+    private func flush(_ run: ActiveRun, of name: String) async {
+        do { try await run.session?.flushIfSupported(within: Self.flushLimit) } catch {
+            node.logger.warning("cannot flush a guest before a copy", metadata: ["vm": "\(name)", "error": "\(error)"])
+        }
+    }
+
+    private func unmark(_ id: MachineID) {
+        marked.withLock { _ = $0.remove(id) }
+        workers.callback?(id)?.post(Reconcile())
+    }
+
+    private func remove(_ directory: String) async throws {
+        try await node.pool.run { @Sendable () throws in try removeTree(directory) }
+    }
+}
+
+extension CopiedDisks {
+    /// The paths of the copies that are to be made.
+    init(of machine: VirtualMachine, _ selection: DiskSelection, in directory: String, at instant: Timestamp) {
+        var ids = machine.spec.declaredVolumes.compactMap(\.volumeID)
+        if case .volume(let id) = selection { ids = [id] }
+        self.init(
+            machine: machine, takenAt: instant, root: selection == .all ? "\(directory)/root" : nil,
+            volumes: Dictionary(ids.map { ($0, "\(directory)/\($0)") }) { first, _ in first })
+    }
+}
+
+extension VirtualMachine {
+    /// Whether it has a run, and nothing is about to end, save or move that, or to unplug a disk.
+    fileprivate var isSteady: Bool {
+        [.running, .paused].contains(status.phase) && spec.wanted != .stopped && spec.hold == nil && !status.isKept
+            && spec.restartRequest <= status.observedRestart && !spec.endsSuspended && pendingFork == nil
+            && pendingMigration == nil && !spec.volumes.contains(where: \.leaving)
+    }
+}

@@ -1,0 +1,70 @@
+package import CoveyModel
+
+/// The operations that back up VMs.
+///
+/// Their target id is the backup's, so they stay with the node that has the copied disks when the VM moves.
+package struct BackupRequests: Sendable {
+    fileprivate let core: RepositoryCore
+
+    /// Asks a VM's node for a backup. Errors: ``ErrorCode/conflict`` if the VM has nothing to back up.
+    package func create(_ request: BackupRequest, requestID: String) async throws -> Operation {
+        try Request.check(requestID)
+        let table = Machines(core).table
+        let digest = RecordCoding.digest([Array("back up".utf8), try RecordCoding.encode(request)])
+        return try await core.settle("requesting a backup of vm \(request.machine)") {
+            let machine = try await table.load(request.machine).resource
+            let tenant = machine.metadata.tenant
+            let earlier = try await core.store.get(KeySpace.request(tenant, requestID))
+            if let operation = try await table.firstResult(earlier, requestID: requestID, digest: digest)?.operation {
+                return operation
+            }
+            try machine.checkBackup()
+            guard let node = machine.status.node else {
+                throw CoveyError(.conflict, "vm \(machine.metadata.name) is on no node", remedy: "see covey vm explain")
+            }
+            var operation = table.operation(
+                .backUpMachine, on: machine.metadata, generation: machine.metadata.generation, requestID: requestID,
+                node: node)
+            operation.spec.targetID = "\(core.ids.next(Backup.self))"
+            operation.spec.backup = request
+            var draft = Draft()
+            try table.add(
+                Request(id: requestID, digest: digest, operation: operation), target: request.machine, tenant: tenant,
+                to: &draft)
+            let result = try await core.store.transact(draft.transaction)
+            return result.succeeded ? operation.at(result.revision) : nil
+        }
+    }
+
+    /// Gives an unfinished backup to the node that its VM has moved to.
+    package func reassign(_ id: OperationID, to node: NodeID) async throws {
+        let operations = Operations(core)
+        try await core.settle("reassigning operation \(id)") { () async throws -> Void? in
+            let loaded = try await operations.table.load(id)
+            if loaded.status.state.isFinal { return () }
+            var draft = Draft()
+            try operations.move(loaded, to: node, &draft)
+            try await operations.table.replace(loaded, status: OperationStatus(), &draft)
+            return try await core.store.transact(draft.transaction).succeeded ? () : nil
+        }
+    }
+
+    /// Changes a VM's backup status and its condition, on whichever node it is now. A deleted VM is no error.
+    package func record(for id: MachineID, _ change: @Sendable (inout BackupStatus?) -> Void = { _ in }) async throws {
+        let machines = Machines(core)
+        _ = try await ifFound {
+            let known = try await machines.get(id)
+            try await machines.updateStatus(id) { status in
+                change(&status.backup)
+                var machine = known
+                machine.status = status
+                guard let condition = machine.backupCondition(at: core.now()) else {
+                    return status.conditions.clear(Condition.backedUp)
+                }
+                status.conditions.set(condition)
+            }
+        }
+    }
+}
+
+extension Repositories { package var backupRequests: BackupRequests { BackupRequests(core: core) } }

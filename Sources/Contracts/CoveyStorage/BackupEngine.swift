@@ -1,0 +1,42 @@
+package import CoveyModel
+
+/// A backup as its store lists it.
+package struct StoredBackup: Hashable, Sendable {
+    package var backup: Backup
+    /// The engine's id of the archive; nil if that is missing.
+    package var archive: String?
+    /// The engine's id of the manifest, which is written last; nil if the backup was interrupted.
+    package var manifest: String?
+
+    package init(_ backup: Backup) { self.backup = backup }
+
+    package var isComplete: Bool { archive != nil && manifest != nil }
+}
+
+/// Reads or writes a pipe. It is called on a thread of its own, and may block.
+package typealias PipeTransfer = @Sendable (_ descriptor: Int32) throws -> Void
+
+/// Encrypts, deduplicates and transfers backups.
+///
+/// Errors: ``ErrorCode/denied`` for a wrong password or a forbidden address, ``ErrorCode/unavailable`` for a server that
+/// cannot be reached, ``ErrorCode/exhausted`` for a full disk, ``ErrorCode/corrupt`` for damaged data. None has a secret.
+package protocol BackupEngine: Sendable {
+    /// Opens a store's repository, or creates it if there is none.
+    func prepare(_ access: BackupAccess) async throws -> BackupStoreStatus
+
+    /// All backups, also incomplete ones, the oldest first.
+    func list(_ access: BackupAccess) async throws -> [StoredBackup]
+
+    /// Stores an archive, and then its manifest. `archive` may be called again, and then starts from the beginning.
+    func write(_ backup: Backup, _ manifest: BackupManifest, to access: BackupAccess, archive: @escaping PipeTransfer)
+        async throws
+
+    /// Errors: also ``ErrorCode/unsupported`` for a newer format.
+    func manifest(of stored: StoredBackup, in access: BackupAccess) async throws -> BackupManifest
+
+    /// Reads a backup's archive, which `archive` must read to its end. All data is checked against its hash.
+    func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws
+
+    /// Deletes backups, and the data that only they have.
+    func remove(_ backups: [StoredBackup], from access: BackupAccess) async throws
+}

@@ -1,0 +1,164 @@
+internal import ArgumentParser
+internal import CoveyClient
+internal import CoveyModel
+
+/// `covey backup`.
+struct BackupCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup", abstract: "Back up VMs and their volumes to S3, SFTP or a directory.",
+        discussion: "Example: covey backup ls",
+        subcommands: [
+            BackupStoreCommand.self, BackupCreateCommand.self, BackupScheduleCommand.self, BackupListCommand.self,
+            BackupInspectCommand.self, BackupVerifyCommand.self, BackupRestoreCommand.self, BackupRemoveCommand.self,
+        ])
+}
+
+/// The store that a verb is limited to.
+struct BackupStoreOption: ParsableArguments {
+    @Option(help: "The backup store, if there are several.")
+    private var store: String?
+
+    /// Empty is the default.
+    var name: String { store ?? "" }
+}
+
+/// `covey backup create`.
+struct BackupCreateCommand: ClientVerb {
+    static let configuration = CommandConfiguration(
+        commandName: "create", abstract: "Back up a VM's disks and volumes, and print the backup's ID.",
+        discussion: """
+            A running VM is flushed, and keeps running. All disks are from one instant.
+
+            Example: covey backup create db
+            """)
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var store: BackupStoreOption
+
+    @Argument(help: "The VM.")
+    var vm: String
+
+    func perform(with client: CoveyClient) async throws {
+        let operation = try await client.backups.create(of: vm, in: store.name)
+        if let id = operation.spec.backup?.machine { warnOfOmissions(try await client.machines.get("\(id)")) }
+        try await client.finishShowing(operation, quiet: global.quiet)
+        let id = operation.spec.targetID
+        guard [.json, .yaml].contains(global.printed.format) else { return Standard.output(id + "\n") }
+        try global.printed.mutated(try await client.backups.get(id, in: operation.spec.backup?.store ?? ""), name: id)
+    }
+}
+
+/// `covey backup schedule`.
+struct BackupScheduleCommand: ClientVerb {
+    static let configuration = CommandConfiguration(
+        commandName: "schedule", abstract: "Schedule periodic backups of a VM.",
+        discussion: """
+            The first backup begins immediately, and a stopped VM is backed up once. Only scheduled backups count toward \
+            --keep and are deleted by it.
+
+            Example: covey backup schedule db --every 1h --keep 48
+            """)
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var store: BackupStoreOption
+
+    @Option(help: "Interval between backups, such as 1h.")
+    var every: DurationArgument?
+
+    @Option(help: "Number of scheduled backups to keep, 1 to 1000.")
+    var keep: Int?
+
+    @Flag(help: "Remove the schedule and keep existing backups.")
+    var off = false
+
+    @Argument(help: "The VM.")
+    var vm: String
+
+    func validate() throws {
+        // A default count would delete backups when only the interval was to change.
+        guard off ? every == nil && keep == nil : every != nil && keep != nil else {
+            throw ValidationError("specify either --every and --keep, or --off")
+        }
+    }
+
+    func perform(with client: CoveyClient) async throws {
+        let machine = try await client.backups.schedule(vm, in: store.name, every: every?.duration, keep: keep ?? 0)
+        if !off { warnOfOmissions(machine) }
+        try global.printed.mutated(machine, name: machine.metadata.name)
+    }
+}
+
+/// `covey backup ls`.
+struct BackupListCommand: ClientVerb {
+    static let configuration = CommandConfiguration(
+        commandName: "ls", abstract: "List complete backups, the oldest first.",
+        discussion: """
+            SIZE is the data without holes, before compression and deduplication.
+
+            Example: covey backup ls db
+            """, aliases: ["list"])
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var store: BackupStoreOption
+
+    @Argument(help: "List only the backups of this VM, which need not exist any more.")
+    var vm: String?
+
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        let (backups, errors) = try await client.backups.list(of: vm ?? "", in: store.name)
+        let columns: [Column<Backup>] = [
+            Column("ID") { $0.id.description },
+            Column("VM") { $0.vm },
+            Column("TAKEN") { $0.takenAt.inSeconds },
+            Column("SIZE") { $0.size.rounded },
+            Column("STORE") { $0.store },
+            Column("KIND") { $0.scheduled ? "scheduled" : "manual" },
+        ]
+        try global.printed.list(backups, columns) { $0.id.description }
+        for error in errors { Standard.error(ErrorText.lines(error)) }
+        return errors.first?.code.exitCode ?? 0
+    }
+}
+
+/// `covey backup inspect`.
+struct BackupInspectCommand: ClientVerb {
+    static let configuration = CommandConfiguration(
+        commandName: "inspect", abstract: "Show what a backup contains.",
+        discussion: "Example: covey backup inspect 5f0c9a1e")
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var store: BackupStoreOption
+
+    @Argument(help: "The backup's ID, or its first or last characters.")
+    var id: String
+
+    func perform(with client: CoveyClient) async throws {
+        let backup = try await client.backups.get(id, in: store.name)
+        try global.printed.object(backup, name: backup.id.description)
+    }
+}
+
+/// `covey backup rm`.
+struct BackupRemoveCommand: ClientVerb {
+    static let configuration = CommandConfiguration(
+        commandName: "rm", abstract: "Delete backups from their store.",
+        discussion: "Example: covey backup rm 5f0c9a1e",
+        aliases: ["delete"])
+
+    @OptionGroup var global: GlobalOptions
+    @OptionGroup var store: BackupStoreOption
+
+    @Argument(help: "The backups' IDs.")
+    var ids: [String]
+
+    func perform(with client: CoveyClient) async throws -> Int32 {
+        try await forEach(ids) { id in
+            let backup = try await client.backups.delete(id, in: store.name)
+            try global.printed.mutated(backup, name: backup.id.description)
+        }
+    }
+}
+
+private func warnOfOmissions(_ machine: VirtualMachine) {
+    for part in machine.spec.omittedFromBackups { Standard.error("warning: a backup does not have \(part)\n") }
+}

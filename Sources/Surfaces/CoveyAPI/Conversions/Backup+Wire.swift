@@ -1,0 +1,153 @@
+package import CoveyModel
+internal import SwiftProtobuf
+
+extension Covey_V1_BackupStore {
+    package init(_ model: BackupStore) {
+        self.init()
+        metadata = Covey_V1_Metadata(model.metadata)
+        spec.location = model.spec.location.description
+        spec.mayReachHost = model.spec.mayReachHost
+        status.initialized = model.status.initialized
+    }
+}
+
+extension BackupStore {
+    /// Errors: ``ErrorCode/invalid``.
+    package init(_ message: Covey_V1_BackupStore) throws(CoveyError) {
+        self.init(
+            metadata: try Metadata(message.metadata),
+            spec: BackupStoreSpec(
+                location: try BackupLocation(parsing: message.spec.location), mayReachHost: message.spec.mayReachHost),
+            status: BackupStoreStatus(initialized: message.status.initialized))
+    }
+}
+
+extension Covey_V1_AddBackupStoreRequest {
+    /// The fields that have the contents of the user's files.
+    package var files: BackupCredentials.Files {
+        get {
+            var files = BackupCredentials.Files()
+            files.password = password
+            files.credentials = credentials
+            files.knownHosts = knownHosts
+            files.certificate = caCertificate
+            return files
+        }
+        set {
+            password = newValue.password
+            credentials = newValue.credentials
+            knownHosts = newValue.knownHosts
+            caCertificate = newValue.certificate
+        }
+    }
+}
+
+extension Covey_V1_Backup {
+    package init(_ model: Backup) {
+        self.init()
+        id = model.id.description
+        store = model.store
+        vm = model.vm
+        vmID = model.vmID.description
+        tenant = model.tenant
+        takenAt = Google_Protobuf_Timestamp(model.takenAt)
+        sizeBytes = model.size.bytes
+        scheduled = model.scheduled
+        guard let details = model.contents else { return }
+        contents.image = details.image
+        contents.kernel = details.kernel
+        contents.rootDiskBytes = details.rootDisk.bytes
+        contents.volumes = details.volumes.map { volume in
+            .with {
+                $0.name = volume.name
+                $0.labels = volume.labels
+                $0.sizeBytes = volume.size.bytes
+                $0.format = volume.format.wire
+                $0.path = volume.path
+                $0.readOnly = volume.readOnly
+            }
+        }
+    }
+}
+
+extension Backup {
+    /// Errors: ``ErrorCode/invalid``.
+    package init(_ message: Covey_V1_Backup) throws(CoveyError) {
+        self.init(
+            id: try BackupID(wire: message.id, "id"), store: message.store, vm: message.vm,
+            vmID: try MachineID(wire: message.vmID, "vm_id"), tenant: message.tenant,
+            takenAt: try Timestamp(message.takenAt), size: ByteCount(message.sizeBytes), scheduled: message.scheduled)
+        guard message.hasContents else { return }
+        let volumes = try message.contents.volumes.converted { volume throws(CoveyError) in
+            BackupVolume(
+                name: volume.name, labels: volume.labels, size: ByteCount(volume.sizeBytes),
+                format: try VolumeFormat(wire: volume.format, "format"), path: volume.path, readOnly: volume.readOnly)
+        }
+        contents = BackupContents(
+            image: message.contents.image, kernel: message.contents.kernel,
+            rootDisk: ByteCount(message.contents.rootDiskBytes), volumes: volumes)
+    }
+}
+
+extension Covey_V1_BackupParameters {
+    init(_ model: BackupRequest) {
+        self.init()
+        machine = model.machine.description
+        store = model.store
+        scheduled = model.scheduled
+    }
+}
+
+extension BackupRequest {
+    init(_ message: Covey_V1_BackupParameters) throws(CoveyError) {
+        self.init(
+            machine: try MachineID(wire: message.machine, "spec.backup.machine"), store: message.store,
+            scheduled: message.scheduled)
+    }
+}
+
+extension Covey_V1_BackupSchedule {
+    init(_ model: BackupSchedule) {
+        self.init()
+        store = model.store
+        every = Google_Protobuf_Duration(milliseconds: model.everyMilliseconds)
+        keep = Int64(model.keep)
+        since = Google_Protobuf_Timestamp(model.since)
+        if let instant = model.retainsBefore { retainsBefore = Google_Protobuf_Timestamp(instant) }
+    }
+}
+
+extension BackupSchedule {
+    init(_ message: Covey_V1_BackupSchedule) throws(CoveyError) {
+        try self.init(
+            store: message.store, every: .milliseconds(try message.every.milliseconds("every")),
+            keep: try Int(wire: message.keep, "keep"), since: try Timestamp(message.since))
+        if message.hasRetainsBefore { retainsBefore = try Timestamp(message.retainsBefore) }
+    }
+}
+
+extension Covey_V1_BackupStatus {
+    init(_ model: BackupStatus) {
+        self.init()
+        if let id = model.lastBackup { lastBackup = id.description }
+        if let instant = model.takenAt { takenAt = Google_Protobuf_Timestamp(instant) }
+        if let instant = model.scheduledAt { scheduledAt = Google_Protobuf_Timestamp(instant) }
+        if let run = model.afterRun { afterRun = run }
+        if let number = model.generation { generation = number }
+        if let error = model.lastError { lastError = Covey_V1_Error(error) }
+        if let instant = model.failedAt { failedAt = Google_Protobuf_Timestamp(instant) }
+    }
+}
+
+extension BackupStatus {
+    init(_ message: Covey_V1_BackupStatus) throws(CoveyError) {
+        self.init()
+        if message.hasLastBackup { lastBackup = try BackupID(wire: message.lastBackup, "status.backup.last_backup") }
+        if message.hasTakenAt { takenAt = try Timestamp(message.takenAt) }
+        if message.hasScheduledAt { scheduledAt = try Timestamp(message.scheduledAt) }
+        if message.hasAfterRun { afterRun = message.afterRun }
+        if message.hasGeneration { generation = message.generation }
+        if message.hasLastError { lastError = try CoveyError(message.lastError) }
+        if message.hasFailedAt { failedAt = try Timestamp(message.failedAt) }
+    }
+}

@@ -1,0 +1,162 @@
+internal import CoveyAPI
+package import CoveyModel
+internal import GRPCCore
+internal import SwiftProtobuf
+
+extension CoveyClient { package var backups: BackupClient { BackupClient(client: self) } }
+
+/// Backups and their stores. An empty store name means the default.
+///
+/// Calls that reach a store have no deadline here; the daemon ends them when they stall.
+package struct BackupClient: ServiceClient {
+    package typealias Progress = @Sendable (OperationStage) -> Void
+
+    /// The result of a restore.
+    package struct Restored: Sendable {
+        package var machine: VirtualMachine
+        /// Nil if it stays stopped.
+        package var start: Operation?
+        /// What differs from the original.
+        package var notes: [String]
+    }
+
+    let client: CoveyClient
+    var rpc: Covey_V1_Backups.Client<DaemonTransport> { .init(wrapping: client.grpc) }
+
+    package func addStore(
+        _ name: String, at location: String, _ files: BackupCredentials.Files, replace: Bool = false
+    ) async throws -> BackupStore {
+        let request = Covey_V1_AddBackupStoreRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+            $0.location = location
+            $0.files = files
+            $0.replace = replace
+        }
+        return try await client.repeatable { try BackupStore(try await rpc.addStore(request, options: streamOptions)) }
+    }
+
+    package func stores() async throws -> [BackupStore] {
+        try await client.pages { token in
+            let request = Covey_V1_ListBackupStoresRequest.with {
+                $0.tenant = tenant
+                $0.pageToken = token
+            }
+            let response = try await rpc.listStores(request, options: options)
+            return (try response.items.map { try BackupStore($0) }, response.nextPageToken)
+        }
+    }
+
+    package func removeStore(_ name: String) async throws {
+        let request = Covey_V1_RemoveBackupStoreRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = name
+        }
+        _ = try await client.repeatable { try await rpc.removeStore(request, options: options) }
+    }
+
+    /// The operation's target id is the backup's.
+    package func create(of machine: String, in store: String = "") async throws -> Operation {
+        let request = Covey_V1_CreateBackupRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = machine
+            $0.store = store
+        }
+        return try await client.repeatable { try Operation(try await rpc.create(request, options: options)) }
+    }
+
+    /// - Parameter every: Nil removes the schedule.
+    package func schedule(_ machine: String, in store: String = "", every: Duration?, keep: Int) async throws
+        -> VirtualMachine
+    {
+        let request = Covey_V1_ScheduleBackupsRequest.with {
+            $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
+            $0.name = machine
+            $0.store = store
+            if let every { $0.every = .init(milliseconds: every.wholeMilliseconds) }
+            $0.keep = Int64(keep)
+        }
+        return try await client.repeatable { try VirtualMachine(try await rpc.schedule(request, options: options)) }
+    }
+
+    /// The backups of a VM, or of all (empty), and why some stores could not be read.
+    package func list(of machine: String = "", in store: String = "") async throws -> (
+        backups: [Backup], errors: [CoveyError]
+    ) {
+        let request = Covey_V1_ListBackupsRequest.with {
+            $0.tenant = tenant
+            $0.store = store
+            $0.vm = machine
+        }
+        let response = try await client.repeatable { try await rpc.list(request, options: streamOptions) }
+        return (try response.items.map { try Backup($0) }, try response.errors.map { try CoveyError($0) })
+    }
+
+    package func get(_ id: String, in store: String = "") async throws -> Backup {
+        let request = Covey_V1_GetBackupRequest.with {
+            $0.tenant = tenant
+            $0.name = id
+            $0.store = store
+        }
+        return try await client.repeatable { try Backup(try await rpc.get(request, options: streamOptions)) }
+    }
+
+    package func delete(_ id: String, in store: String = "") async throws -> Backup {
+        let request = Covey_V1_DeleteBackupRequest.with {
+            $0.tenant = tenant
+            $0.name = id
+            $0.store = store
+        }
+        return try await client.once { try Backup(try await rpc.delete(request, options: streamOptions)) }
+    }
+
+    /// Empty names are the defaults: the VM's old name, and the called node.
+    package func restore(
+        _ id: String, in store: String, as name: String, on node: String, starts: Bool, progress: @escaping Progress
+    ) async throws -> Restored {
+        let request = Covey_V1_RestoreBackupRequest.with {
+            $0.tenant = tenant
+            $0.name = id
+            $0.store = store
+            $0.vm = name
+            $0.node = node
+            $0.noStart = !starts
+        }
+        let result = try await client.once {
+            try await rpc.restore(request, options: streamOptions) { try await Self.result(of: $0, progress) }
+        }
+        return Restored(
+            machine: try VirtualMachine(result.virtualMachine),
+            start: result.hasOperation ? try Operation(result.operation) : nil, notes: result.notes)
+    }
+
+    package func verify(
+        _ id: String, in store: String, on node: String, within limit: Duration?, progress: @escaping Progress
+    ) async throws -> Backup {
+        let request = Covey_V1_VerifyBackupRequest.with {
+            $0.tenant = tenant
+            $0.name = id
+            $0.store = store
+            $0.node = node
+            if let limit { $0.timeout = .init(milliseconds: limit.wholeMilliseconds) }
+        }
+        let result = try await client.once {
+            try await rpc.verify(request, options: streamOptions) { try await Self.result(of: $0, progress) }
+        }
+        return try Backup(result.backup)
+    }
+
+    private static func result(
+        of response: StreamingClientResponse<Covey_V1_RestoreBackupResponse>, _ progress: Progress
+    ) async throws -> Covey_V1_RestoreBackupResponse {
+        for try await message in response.messages {
+            if message.hasBackup { return message }
+            progress(try OperationStage(message.stage))
+        }
+        throw CoveyError(.unavailable, "the restore was interrupted")
+    }
+}

@@ -1,0 +1,70 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveyStorage
+
+/// Finds the complete backups that a caller may see in a tenant's stores.
+///
+/// Several tenants may be given the same repository. A backup of another tenant is visible only to a caller who has the
+/// call's permission in that one too, as an administrator on a new host does.
+struct BackupCatalog: Sendable {
+    struct Found: Sendable {
+        var stored: StoredBackup
+        var access: BackupAccess
+    }
+
+    private static let shortestReference = 4
+
+    let context: ServiceContext
+    let tenant: Tenant
+    let gateway: any BackupGateway
+
+    /// - Parameter node: Empty is this one. Errors: ``OnOtherNode``.
+    init(_ context: ServiceContext, tenant: String, node: String = "") async throws {
+        self.context = context
+        self.tenant = try Tenant(named: tenant)
+        let id =
+            node.isEmpty ? context.settings.node : try await context.repositories.nodes.get(named: node).metadata.id
+        gateway = try await context.gateway.backups(on: id)
+    }
+
+    /// The backups of a store, or of all (empty), and why some stores could not be read. Errors: if none could.
+    func list(in name: String) async throws -> (found: [Found], errors: [CoveyError]) {
+        let stores = try await context.repositories.backupStores.select(name, in: tenant)
+        var found: [Found] = []
+        var errors: [CoveyError] = []
+        for store in stores {
+            do {
+                let access = try await context.repositories.backupStores.access(to: store)
+                found += try await gateway.engine.list(access).filter { $0.isComplete && isVisible($0.backup) }
+                    .map { Found(stored: $0, access: access) }
+            } catch let error as CoveyError { errors.append(error) }
+        }
+        if errors.count == stores.count, let first = errors.first { throw first }
+        return (found.sorted { $0.stored.backup.takenAt < $1.stored.backup.takenAt }, errors)
+    }
+
+    /// A backup by its id, or the start or end of that. Errors: ``ErrorCode/notFound``, ``ErrorCode/conflict``.
+    func find(_ reference: String, in store: String) async throws -> Found {
+        guard !reference.isEmpty else { throw CoveyError(.invalid, "the request does not specify a backup") }
+        let (all, errors) = try await list(in: store)
+        let matches = all.filter { found in
+            let id = "\(found.stored.backup.id)"
+            return reference.count >= Self.shortestReference && (id.hasPrefix(reference) || id.hasSuffix(reference))
+        }
+        guard let match = matches.first else {
+            throw errors.first ?? CoveyError.notFound("backup", reference, remedy: "list their IDs: covey backup ls")
+        }
+        guard matches.count == 1 else {
+            throw CoveyError(
+                .conflict, "\(matches.count) backups match \(reference)", remedy: "use the whole ID, and --store",
+                resource: ResourceReference("backup", reference))
+        }
+        return match
+    }
+
+    private func isVisible(_ backup: Backup) -> Bool {
+        guard backup.tenant != "\(tenant)" else { return true }
+        guard let permission = MethodRule.current?.permissions.first else { return false }
+        return Caller.acting.may(permission, in: try? Tenant(backup.tenant))
+    }
+}

@@ -1,0 +1,164 @@
+package import CoveyAPI
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveyStorage
+package import GRPCCore
+internal import SwiftProtobuf
+
+/// `covey.v1.Backups`.
+package struct BackupService: Covey_V1_Backups.SimpleServiceProtocol, APIService {
+    static let declaration = ServiceDeclaration(
+        "covey.v1.Backups",
+        [
+            RPC("AddStore", .tenant((.backup, .change)), .post("backup-stores")),
+            RPC("ListStores", .tenant((.backup, .read)), .get("backup-stores")),
+            RPC("RemoveStore", .tenant((.backup, .change)), .delete("backup-stores/{name}")),
+            RPC("Create", .tenant((.backup, .create), (.vm, .use)), .post("vms/{name}/backup")),
+            RPC(
+                "Schedule", .tenant((.backup, .create), (.backup, .delete), (.vm, .use)),
+                .post("vms/{name}/backup-schedule")),
+            RPC("List", .tenant((.backup, .read)), .get("backups")),
+            RPC("Get", .tenant((.backup, .read)), .get("backups/{name}")),
+            RPC(
+                "Restore", .tenant((.backup, .use), (.vm, .create), (.vm, .change), (.image, .create)),
+                .post("backups/{name}/restore", .events)),
+            RPC(
+                "Verify", .tenant((.backup, .use), (.vm, .create), (.vm, .change), (.image, .create)),
+                .post("backups/{name}/verify", .events)),
+            RPC("Delete", .tenant((.backup, .delete)), .delete("backups/{name}")),
+        ],
+        models: [ModelForm(Covey_V1_BackupStore.self, BackupStore.init), ModelForm(Covey_V1_Backup.self, Backup.init)])
+
+    let context: ServiceContext
+    private var stores: BackupStores { context.repositories.backupStores }
+
+    package func addStore(
+        request: Covey_V1_AddBackupStoreRequest, context call: ServerContext
+    ) async throws -> Covey_V1_BackupStore {
+        let tenant = try Tenant(named: request.tenant)
+        let location = try BackupLocation(parsing: request.location)
+        let spec = BackupStoreSpec(
+            location: location, mayReachHost: Caller.acting.may(Permission(.hostBackup, .use), in: tenant))
+        let access = BackupAccess(
+            store: try stores.plan(tenant, name: request.name, spec: spec),
+            credentials: try BackupCredentials(request.files, for: location))
+        if request.replace { try await checkRedirection(of: request.name, in: tenant) }
+        try await context.repositories.nodes.require(.backups)
+        _ = try await context.repositories.tenants.get(tenant)
+        let engine = try await context.gateway.backups(on: context.settings.node).engine
+        let store = try await stores.add(
+            access, replaces: request.replace, requestID: context.requestID(request.requestID)
+        ) {
+            try await engine.prepare(access)
+        }
+        return Covey_V1_BackupStore(store)
+    }
+
+    package func listStores(
+        request: Covey_V1_ListBackupStoresRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ListBackupStoresResponse {
+        let found = try await stores.list(try Tenant(named: request.tenant))
+        let page = try Page(found.items, size: request.pageSize, token: request.pageToken) { $0.metadata.name }
+        return .with {
+            $0.items = page.items.map { .init($0) }
+            $0.nextPageToken = page.next
+        }
+    }
+
+    package func removeStore(
+        request: Covey_V1_RemoveBackupStoreRequest, context call: ServerContext
+    ) async throws -> Covey_V1_RemoveBackupStoreResponse {
+        guard !request.name.isEmpty else { throw CoveyError(.invalid, "the request does not specify a backup store") }
+        try await stores.remove(
+            try Tenant(named: request.tenant), request.name, requestID: context.requestID(request.requestID))
+        return Covey_V1_RemoveBackupStoreResponse()
+    }
+
+    package func create(request: Covey_V1_CreateBackupRequest, context call: ServerContext) async throws
+        -> Covey_V1_Operation
+    {
+        let machine = try await context.machine(request.tenant, request.name)
+        let backup = BackupRequest(
+            machine: machine.metadata.id, store: try await store(request.store, for: machine), scheduled: false)
+        return Covey_V1_Operation(
+            try await context.repositories.backupRequests.create(
+                backup, requestID: context.requestID(request.requestID)))
+    }
+
+    package func schedule(
+        request: Covey_V1_ScheduleBackupsRequest, context call: ServerContext
+    ) async throws -> Covey_V1_VirtualMachine {
+        let machine = try await context.machine(request.tenant, request.name)
+        let id = machine.metadata.id
+        var schedule: BackupSchedule?
+        if request.hasEvery {
+            schedule = try BackupSchedule(
+                store: try await store(request.store, for: machine),
+                every: .milliseconds(try request.every.milliseconds("every")),
+                keep: try Int(wire: request.keep, "keep"),
+                since: context.repositories.now())
+        }
+        let asked = schedule.map { "\($0.store) \($0.everyMilliseconds) \($0.keep)" } ?? "none"
+        let before = try await context.repositories.machines.change(
+            id, requestID: context.requestID(request.requestID), parameters: "backups \(asked)"
+        ) { [schedule] machine in
+            // Setting a schedule again must not hide that its backups are overdue.
+            let since = machine.spec.backups?.since
+            machine.spec.backups = schedule
+            if let since { machine.spec.backups?.since = since }
+        }.before
+        try await context.repositories.backupRequests.record(for: id) { [schedule] status in
+            // The next backup is then due at once.
+            status?.failedAt = nil
+            if schedule == nil { status?.lastError = nil }
+            if schedule?.store != before.spec.backups?.store { status?.scheduledAt = nil }
+        }
+        return Covey_V1_VirtualMachine(try await context.repositories.machines.get(id))
+    }
+
+    package func list(
+        request: Covey_V1_ListBackupsRequest, context call: ServerContext
+    ) async throws -> Covey_V1_ListBackupsResponse {
+        let catalog = try await BackupCatalog(context, tenant: request.tenant)
+        if request.store.isEmpty, try await stores.list(catalog.tenant).items.isEmpty { return .init() }
+        let (found, errors) = try await catalog.list(in: request.store)
+        return .with { response in
+            response.items = found.map(\.stored.backup)
+                .filter { request.vm.isEmpty || request.vm == $0.vm || request.vm == "\($0.vmID)" }.map { .init($0) }
+            response.errors = errors.map { .init($0) }
+        }
+    }
+
+    package func get(request: Covey_V1_GetBackupRequest, context call: ServerContext) async throws -> Covey_V1_Backup {
+        let catalog = try await BackupCatalog(context, tenant: request.tenant)
+        let found = try await catalog.find(request.name, in: request.store)
+        var backup = found.stored.backup
+        backup.contents = try await catalog.gateway.engine.manifest(of: found.stored, in: found.access).contents
+        return Covey_V1_Backup(backup)
+    }
+
+    package func delete(request: Covey_V1_DeleteBackupRequest, context call: ServerContext) async throws
+        -> Covey_V1_Backup
+    {
+        let catalog = try await BackupCatalog(context, tenant: request.tenant)
+        let found = try await catalog.find(request.name, in: request.store)
+        try await catalog.gateway.engine.remove([found.stored], from: found.access)
+        return Covey_V1_Backup(found.stored.backup)
+    }
+
+    private func store(_ name: String, for machine: VirtualMachine) async throws -> String {
+        let wanted = name.isEmpty ? machine.spec.backups?.store ?? "" : name
+        return try await stores.single(wanted, in: Tenant(machine.metadata.tenant)).metadata.name
+    }
+
+    /// Replacing a store sends the scheduled backups elsewhere, so it needs what scheduling them needs.
+    private func checkRedirection(of store: String, in tenant: Tenant) async throws {
+        for machine in try await context.repositories.machines.list(tenant).items
+        where machine.spec.backups?.store == store {
+            let what = "redirecting the backups of vm \(machine.metadata.name)"
+            for permission in [Permission(.vm, .use)] + machine.spec.hostPermissions.map(\.permission) {
+                try Caller.acting.require(permission, in: tenant, for: what)
+            }
+        }
+    }
+}

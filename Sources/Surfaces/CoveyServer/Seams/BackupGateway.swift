@@ -1,0 +1,21 @@
+package import CoveyModel
+package import CoveyStorage
+
+/// What the API needs of a node to read backups.
+package protocol BackupGateway: Sendable {
+    var engine: any BackupEngine { get }
+
+    /// Downloads a backup into spools.
+    ///
+    /// - Parameters:
+    ///   - disks: Gets the root disk as its ``SpoolPart/image``, and keeps the volumes for ``addVolume(_:in:_:format:)``.
+    ///   - kernel: Gets the kernel and its modules; nil skips them.
+    ///   - progress: Gets the bytes that were read.
+    func download(
+        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+    ) async throws
+
+    /// Creates a downloaded volume, by its position in the backup. Errors: ``ErrorCode/conflict`` if its name is taken.
+    func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) async throws
+}
