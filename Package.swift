@@ -383,7 +383,7 @@ let suites: [Target] = [
             "CoveyHTTP", "CoveyServer", "CoveyClient", "CoveyAPI", "CoveyRepositories", "CoveyNetwork", "CoveyModel",
             "CoveySystem",
             "CoveyTesting", "CoveyPKI", grpcCore, grpcInProcess, grpcPosix, grpcProtobuf, protobuf, logging,
-            "CoveyRPC", "CoveyNode", "CoveyControl", subprocess,
+            "CoveyRPC", "CoveyNode", "CoveyControl", "CoveyStorage", subprocess,
         ]),
     tests(
         "CoveyCLITests",
@@ -397,7 +397,7 @@ let suites: [Target] = [
         ["CoveyHistories", "CoveyTesting", "CoveyModel", "CoveySystem", "CoveyVMM", "CoveyGuardProtocol", subprocess]
             // The report reads the test bundle. Otherwise this would compile the tests again after every change.
             + (measuresCoverage ? ["covey"] : []),
-        exclude: ["Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
+        exclude: ["Backups", "Docker", "Firecracker", "Sandboxes", "Internet", "Images", "Manual/follow.py"]),
 ]
 
 // What `Benchmarks/run` measures without a command line. No product needs it.

@@ -132,7 +132,7 @@ END
     chmod +x $directory/keepalived
 }
 
-need_s3_server() { need_python_tools s3 'moto[server]==5.2.1'; }
+need_backup_servers() { need_python_tools backups 'moto[server]==5.2.1' asyncssh==2.21.0; }
 
 need_sandbox_clients() { need_python_tools sandboxes e2b==2.68.0 e2b-code-interpreter==2.11.15 mcp==2.4.1; }
 

@@ -9,6 +9,7 @@ import tempfile
 import time
 
 from .access import access, flood
+from .backups import backups
 from .cluster import cluster_port, failover, forwarding, overlay, placements, scheduler
 from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
@@ -288,6 +289,7 @@ SUITES = {
     "fork-many": (fork_many, True, False),
     "fork-memory": (fork_memory, True, False),
     "snapshot-pause": (snapshot_pause, True, False),
+    "backups": (backups, True, False),
     "stopped-vms": (stopped_vms, False, False),
     "interfaces": (interfaces, False, True),
     "create-rate": (create_rate, False, True),

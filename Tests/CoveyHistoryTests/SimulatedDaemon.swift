@@ -28,7 +28,7 @@ struct SimulatedDaemon: Sendable {
             throw unsupported
         }
         func reset() throws { throw unsupported }
-        func removeMember(of node: Node) { etcd.votes.withLock { $0[node.metadata.name] = nil } }
+        func removeMember(of node: Node) throws { try etcd.remove(node.metadata.name) }
         func probe(_ node: Node, mtu: Int) -> [Finding] { [] }
         func signer() throws -> any ClusterSigner { throw unsupported }
     }

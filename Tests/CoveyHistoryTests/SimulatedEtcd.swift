@@ -17,6 +17,17 @@ final class SimulatedEtcd: Sendable {
     var now: Timestamp { base.advanced(by: clock.now.offset) }
     var hasQuorum: Bool { votes.withLock { $0.values.count(where: \.self) * 2 > $0.count } }
 
+    /// Like etcd, it refuses a removal that would cost the quorum.
+    func remove(_ member: String) throws {
+        try votes.withLock { votes in
+            let rest = votes.filter { $0.key != member }
+            guard rest.values.count(where: \.self) * 2 > rest.count else {
+                throw CoveyError(.conflict, "removing \(member) would cost the quorum", remedy: "start the other voters")
+            }
+            votes = rest
+        }
+    }
+
     var store: MemoryStore {
         current.withLock { current in
             if let current { return current.store }

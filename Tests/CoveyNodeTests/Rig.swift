@@ -16,6 +16,7 @@ import Testing
 final class Rig: Sendable {
     let host: SimulatedHost
     let networks = SimulatedNetworks()
+    let backups: SimulatedBackupEngine
     let store: MemoryStore
     let repositories: Repositories
     let folder: String
@@ -35,6 +36,7 @@ final class Rig: Sendable {
     init(besides first: Rig) throws {
         (host, store, repositories) = (first.host, first.store, first.repositories)
         (image, kernel, network) = (first.image, first.kernel, first.network)
+        backups = first.backups
         folder = "\(first.folder)/second"
         try makeFolder(folder)
         try writeFileAtomically("\(folder)/tools", [])
@@ -44,6 +46,7 @@ final class Rig: Sendable {
 
     init() async throws {
         host = SimulatedHost()
+        backups = SimulatedBackupEngine()
         store = MemoryStore()
         repositories = try await Repositories.open(store, ids: Rig.ids, now: Rig.now)
         folder = "/tmp/covey-node-\(UInt64.random(in: .min ... .max))"
@@ -108,6 +111,7 @@ final class Rig: Sendable {
             makeHostKey: { SSHKeyPair(seed: Array(0..<32), publicKey: Array(32..<64), check: 1, comment: "") },
             memoryLeft: { memoryLeft }, preflight: preflight)
         adapters.peers = peers
+        adapters.backups = backups
         if let diskLeft { adapters.diskLeft = { diskLeft() } }
         let made = NodeAgent(adapters, extraHooks: hooks)
         agent.withLock { $0 = (made, Task { try await made.run() }) }

@@ -63,6 +63,48 @@ struct QEMUDiskTests {
         }
     }
 
+    @Test("a copy is sparse and complete, and replication beside it misses no write")
+    func copyBesideReplication() async throws {
+        try await MachineRun.with("idle") { run in
+            let vmm = try await run.launch(generation: 1)
+            try await vmm.resume()
+            @Sendable func write(_ command: String) async throws {
+                try await vmm.client.execute(
+                    "human-monitor-command", .fields(["command-line": "qemu-io -d disk0-device \"write \(command)\""]))
+            }
+            func changes(isIncremental: Bool = true) async throws -> [Int64] {
+                var offsets: [Int64] = []
+                for capture in try await vmm.capture(["data"], in: run.folder, isIncremental: isIncremental) {
+                    try await capture.read(on: vmm.pool) { offset, _, bytes in
+                        if bytes != nil { offsets.append(offset) }
+                    }
+                }
+                return offsets
+            }
+            try await write("-P 7 1M 64k")
+            try await write("-P 0 2M 1M")
+            _ = try await changes(isIncremental: false)
+
+            // A job that never ends stands for a copy in progress.
+            let jobs = BlockJobs(client: vmm.client, prefix: "copy")
+            let disk = try #require(try await vmm.client.disks(["data"]).first)
+            try await vmm.client.execute(
+                "blockdev-add", .fields(["driver": "null-co", "node-name": jobs.target(0), "size": disk.size]))
+            try await vmm.client.execute(
+                "blockdev-backup", try #require(jobs.backup(of: disk, 0)["data"]).with(["sync": "none"]))
+            try await write("-P 8 0 64k")
+            #expect(try await changes() == [0])
+
+            let path = "\(run.folder)/copy"
+            try await write("-P 9 3M 64k")
+            try await vmm.copy([("data", path)]) { _, _ in }
+            #expect(try runTool(["cmp", "\(run.folder)/disk1", path]) == 0)
+            #expect(try FileFacts(path).allocated < 512 << 10)
+            #expect(try await changes() == [3 << 20])
+            #expect(try await vmm.client.list("query-jobs").isEmpty)
+        }
+    }
+
     @Test("a VM whose disk cannot be flushed is not saved or migrated, and continues", arguments: Save.allCases)
     func failedFlush(_ save: Save) async throws {
         try await MachineRun.with("idle") { run in

@@ -1,1 +1,125 @@
+import CoveyModel
+import CoveyStorage
+import CoveySystem
+import Synchronization
 import Testing
+
+@testable import CoveyRestic
+
+@Suite("The real restic, on a directory", .timeLimit(.minutes(10)))
+struct ResticTests {
+    private static let ids = IdentifierSource(time: { Timestamp(milliseconds: 1000) })
+
+    private func access(_ location: String, password: String = "correct horse", mayReachHost: Bool = true) throws
+        -> BackupAccess
+    {
+        let spec = BackupStoreSpec(location: try BackupLocation(parsing: location), mayReachHost: mayReachHost)
+        var files = BackupCredentials.Files()
+        files.password = password
+        if case .s3 = spec.location { files.credentials = "AWS_ACCESS_KEY_ID=keyid\nAWS_SECRET_ACCESS_KEY=hunter2" }
+        let metadata = Metadata<BackupStore>(
+            id: Self.ids.next(), name: "s", tenant: "t", createdAt: Timestamp(milliseconds: 0))
+        return BackupAccess(
+            store: BackupStore(metadata: metadata, spec: spec, status: BackupStoreStatus()),
+            credentials: try BackupCredentials(files, for: spec.location))
+    }
+
+    private func backup() throws -> (Backup, BackupManifest) {
+        let metadata = Metadata<VirtualMachine>(
+            id: Self.ids.next(), name: "db", tenant: "t", createdAt: Timestamp(milliseconds: 0))
+        let manifest = BackupManifest(
+            contents: BackupContents(image: "i", kernel: "k", rootDisk: ByteCount(1), volumes: []),
+            architecture: .amd64,
+            machine: VirtualMachine(metadata: metadata, spec: MachineSpec(image: "i"), status: MachineStatus()),
+            configuration: ImageConfiguration(), kernelDigest: "d", networks: [])
+        let backup = Backup(
+            id: Self.ids.next(), store: "s", vm: "db", vmID: metadata.id, tenant: "t",
+            takenAt: Timestamp(milliseconds: 5), size: ByteCount(3), scheduled: true)
+        return (backup, manifest)
+    }
+
+    private func withDirectory(_ body: (String) async throws -> Void) async throws {
+        let directory = "/tmp/covey-restic-\(UInt64.random(in: .min ... .max))"
+        try makeFolder("\(directory)/scratch")
+        defer { try? removeTree(directory) }
+        try await body(directory)
+        #expect(try listFolder("\(directory)/scratch").isEmpty)
+    }
+
+    @Test("a failed writer leaves no snapshot, and a wrong password and damaged data are named")
+    func faults() async throws {
+        try await withDirectory { directory in
+            let restic = Restic(scratch: "\(directory)/scratch")
+            let store = try access("\(directory)/store")
+            #expect(try await restic.prepare(store).initialized)
+            let wrong = await #expect(throws: CoveyError.self) {
+                try await restic.prepare(access("\(directory)/store", password: "another"))
+            }
+            #expect(wrong?.code == .denied && wrong?.message == "the password of backup store s is wrong")
+
+            let (backup, manifest) = try backup()
+            let data = (0..<100_000).map { _ in UInt8.random(in: 0...255) }
+            let failure = CoveyError(.conflict, "the disk is gone")
+            await #expect(throws: failure) {
+                try await restic.write(backup, manifest, to: store) { pipe in
+                    try writeAll(pipe, data)
+                    throw failure
+                }
+            }
+            #expect(try listFolder("\(directory)/store/snapshots") + listFolder("\(directory)/store/locks") == [])
+
+            try await restic.write(backup, manifest, to: store) { try writeAll($0, data) }
+            let listed = try #require(try await restic.list(store).first)
+            #expect(listed.backup == backup && listed.isComplete)
+            let packs = try listFolder("\(directory)/store/data").flatMap { group in
+                try listFolder("\(directory)/store/data/\(group)").map { "\(directory)/store/data/\(group)/\($0)" }
+            }
+            for pack in packs where try FileFacts(pack).size > data.count {
+                var bytes = try readFile(pack)
+                bytes[1000] ^= 1
+                try writeFileAtomically(pack, bytes)
+            }
+            let damaged = await #expect(throws: CoveyError.self) {
+                try await restic.read(listed, from: store) { while try readSome($0)?.isEmpty == false {} }
+            }
+            #expect(damaged?.code == .corrupt, "\(damaged as Any)")
+        }
+    }
+
+    @Test(
+        "a store without host-backup:use reaches neither the host nor a private address",
+        arguments: [
+            "/tmp/covey-never", "s3:http://127.0.0.1:1/b", "s3:https://localhost:1/b", "s3:2130706433:1/b",
+            "s3:[::1]:1/b",
+        ])
+    func reach(location: String) async throws {
+        try await withDirectory { directory in
+            let error = await #expect(throws: CoveyError.self) {
+                try await Restic(scratch: "\(directory)/scratch").prepare(access(location, mayReachHost: false))
+            }
+            #expect(error?.code == .denied && error?.message.contains("host-backup:use") == true, "\(error as Any)")
+        }
+    }
+
+    @Test("secrets are in no argument and no error")
+    func secrets() async throws {
+        try await withDirectory { directory in
+            let store = try access("s3:http://127.0.0.1:1/b")
+            let plan = try ResticInvocation(store, in: "\(directory)/run").prepare(["snapshots"])
+            let failure = ResticFailure(
+                .exited(1), errors: Array("Fatal: Access Denied for keyid, hunter2, correct horse".utf8))
+            let shown = plan.arguments.joined() + failure.error(for: store).description
+            #expect(store.credentials.secrets.count == 3 && !store.credentials.secrets.contains { shown.contains($0) })
+            #expect(failure.kind == .refused && shown.contains("Access Denied for ***"))
+        }
+    }
+
+    @Test("a backup without one of its snapshots is incomplete, and other programs' snapshots are left out")
+    func listing() throws {
+        let (backup, _) = try backup()
+        func snapshot(_ tags: [String]) -> String { #"{"id":"\#(String(repeating: "a", count: 64))","tags":\#(tags)}"# }
+        let json = "[\(snapshot(SnapshotTags.tags(of: backup, .archive))),\(snapshot(["daily"])),{\"id\":\"b\"}]"
+        let found = try SnapshotTags.backups(inListing: Array(json.utf8), of: "s")
+        #expect(found.map(\.backup) == [backup] && found.map(\.isComplete) == [false])
+    }
+}

@@ -2,10 +2,14 @@ import CoveyGuestProtocol
 import CoveyModel
 import CoveyNetwork
 import CoveyServer
+import CoveyStorage
+import CoveyTesting
 import Synchronization
 
 /// A node in memory: programs echo, logs are fixed, leaks can be purged.
 final class FakeGateway: NodeGateway {
+    let backupEngine = SimulatedBackupEngine()
+
     struct State {
         var leaks = [Leak(id: "leak-1", kind: "folder", name: "/tmp/x", reason: "no record names it")]
         var spooled: [String: [SpoolPart: [UInt8]]] = [:]
@@ -247,9 +251,7 @@ final class FakeGateway: NodeGateway {
         (snapshot, CoveyError(.unsupported, "another processor"))
     }
 
-    func backups(on node: NodeID) throws -> any BackupGateway {
-        throw CoveyError(.unsupported, "this node has no backup engine")
-    }
+    func backups(on node: NodeID) -> any BackupGateway { FakeBackups(engine: backupEngine) }
 
     func forget(on node: NodeID, access token: String) async throws {
         state.withLock { _ = $0.kept.removeValue(forKey: token) }
@@ -312,4 +314,19 @@ final class FakeGateway: NodeGateway {
         on node: NodeID, _ index: Int, of task: BatchTask, _ attempt: TaskAttempt,
         output: @escaping @Sendable ([UInt8]) async throws -> Void
     ) async throws {}
+}
+
+/// Lists backups, and fails each download.
+private struct FakeBackups: BackupGateway {
+    let engine: any BackupEngine
+    private let failure = CoveyError(.corrupt, "the download failed")
+
+    func download(
+        _ stored: StoredBackup, _ contents: BackupContents, from access: BackupAccess, disks: SpoolToken,
+        kernel: SpoolToken?, progress: @escaping @Sendable (Int64) -> Void
+    ) throws { throw failure }
+
+    func addVolume(_ index: Int, in disks: SpoolToken, _ metadata: Metadata<Volume>, format: VolumeFormat) throws {
+        throw failure
+    }
 }

@@ -17,7 +17,7 @@ STEPS = {
     "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongFirecracker)Tests/",
     "monitoring": r"\.(Availability|Batch)Tests/",
     "sandboxes": r"\.(Long)?SandboxTests/",
-    "s3": r"\.LongBackupTests/",
+    "backups": r"\.LongBackupTests/",
     "keepalived": r"\.LongAddressTests/",
     "previous": r"\.Long(Cluster)?UpgradeTests/",
     "debs": r"\.Long(KVM|Package)Tests/",

@@ -4,7 +4,7 @@ internal import FoundationEssentials
 
 /// A run of restic that failed. Its text may contain secrets until ``error(for:)`` has removed them.
 struct ResticFailure: Error {
-    enum Kind { case wrongPassword, refused, unreachable, full, locked, noRepository, damaged, other }
+    enum Kind { case wrongPassword, refused, unreachable, full, locked, notCreated, noRepository, damaged, other }
 
     /// Before 0.17, restic exits with 1 for every failure, so only its text tells them apart. The first match counts.
     private static let phrases: [(Kind, [String])] = [
@@ -26,6 +26,7 @@ struct ResticFailure: Error {
                 "unable to start the sftp session",
             ]
         ),
+        (.notCreated, ["create repository at", "create key in repository"]),
         (.noRepository, ["is there a repository at", "repository does not exist"]),
         (
             .damaged,
@@ -77,6 +78,8 @@ struct ResticFailure: Error {
                 CoveyError(
                     .conflict, "\(store) is locked by another backup or deletion",
                     remedy: "try again later; the lock of a dead host expires after 30 minutes", retryable: true)
+            case .notCreated:
+                CoveyError(.failure, "the repository of \(store) cannot be created", remedy: "check the location")
             case .noRepository:
                 CoveyError(
                     .notFound, "\(store) has no repository at \(access.store.spec.location)",
@@ -88,7 +91,8 @@ struct ResticFailure: Error {
             case .other: CoveyError(.failure, "restic failed on \(store)")
             }
         error.resource = ResourceReference("backup store", name)
-        guard let line = lines.first(where: { $0.hasPrefix("Fatal:") }) ?? lines.first else { return error }
+        let line = lines.first(where: { $0.hasPrefix("Fatal:") }) ?? lines.first
+        guard kind != .wrongPassword, let line else { return error }
         let detail = access.credentials.secrets.reduce(line) { $0.replacing($1, with: "***") }
         error.causes = [String(detail.prefix(400))]
         return error

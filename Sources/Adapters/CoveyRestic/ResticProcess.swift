@@ -15,7 +15,7 @@ final class ResticProcess: Sendable {
     private enum Outcome {
         case exited(ResticFailure?)
         case stalled(errors: [UInt8])
-        case stopped
+        case stopped(errors: [UInt8])
     }
 
     private static let stallLimit = Duration.seconds(300)
@@ -49,7 +49,12 @@ final class ResticProcess: Sendable {
         switch try outcome.get() {
         case .exited(let failure?): throw failure
         case .stalled(let errors): throw ResticFailure(stalledFor: stallLimit, errors: errors)
-        case .exited(nil), .stopped: try transfer.get()
+        case .exited(nil): try transfer.get()
+        case .stopped(let errors):
+            // restic closes its pipe when it gives up on a server, and then keeps trying to release its lock there.
+            let failure = ResticFailure(nil, errors: errors)
+            if failure.kind != .other { throw failure }
+            try transfer.get()
         }
     }
 
@@ -135,7 +140,7 @@ final class ResticProcess: Sendable {
             let bytes = transferredBytes() ?? progress.bytes + Self.leastProgress
             if bytes - progress.bytes >= Self.leastProgress { progress = (bytes, now) }
             if now - progress.at > Self.stallLimit { verdict = .stalled(errors: text) }
-            if let instant = stopAt.withLock({ $0 }), now >= instant { verdict = .stopped }
+            if let instant = stopAt.withLock({ $0 }), now >= instant { verdict = .stopped(errors: text) }
             if verdict != nil {
                 kill(pid, SIGINT)
                 killAt = now + Self.stopLimit

@@ -30,7 +30,7 @@ struct EveryMethodTests {
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
-        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks",
+        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups",
     ]
     private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
         .map {
@@ -41,8 +41,9 @@ struct EveryMethodTests {
     private static func allows(_ role: String, _ method: APIDescriptors.Method) -> Bool {
         let service = String(method.service.split(separator: ".").last ?? "")
         let path = "\(service)/\(method.name)"
-        let reads = ["Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "GetFigures", "Count"].contains(
-            method.name)
+        let reads = ["Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "GetFigures", "Count", "ListStores"]
+            .contains(
+                method.name)
         switch role {
         case "nobody": return forAnybody.contains(path)
         case "stranger": return forAnyCredential.contains(path)

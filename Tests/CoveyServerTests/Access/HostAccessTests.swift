@@ -44,6 +44,11 @@ struct HostAccessTests {
         ("Tasks/Download", .uses(["name=job&path=/src"])),
         ("VirtualMachines/Clone VirtualMachines/Fork", .uses(["name=job&newName=copy"])),
         ("Images/Promote Snapshots/Create", .uses(["machine=job&name=copy"])),
+        ("Backups/Create Backups/Schedule", .uses(["name=job"])),
+        (
+            "Backups/AddStore Backups/ListStores Backups/RemoveStore Backups/List Backups/Get Backups/Restore "
+                + "Backups/Verify Backups/Delete", .unrelated
+        ),
         ("Snapshots/Schedule", .uses(["machine=job"])),
         ("Snapshots/Restore", .uses(["name=job", "name=job&newName=restored"])),
         ("Snapshots/Replicate", .uses(["name=job&node=a"])),

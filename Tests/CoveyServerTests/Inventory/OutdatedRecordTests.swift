@@ -32,6 +32,21 @@ struct OutdatedRecordTests {
         }
     }
 
+    @Test("a restored retention count expires none of the backups that exist")
+    func backupRetention() async throws {
+        try await AgentCluster.with { cluster in
+            let machines = cluster.repositories.machines
+            let id = try await cluster.addMachine("db", on: cluster.a)
+            try await cluster.stop(cluster.a)
+            let before = AgentCluster.now()
+            _ = try await machines.updateSpec(id) {
+                $0.backups = try BackupSchedule(store: "s", every: .seconds(3600), keep: 1, since: before)
+            }
+            try await cluster.restore(cluster.backup())
+            #expect(try #require(try await machines.get(id).spec.backups?.retainsBefore) >= before)
+        }
+    }
+
     @Test("a VM that was taken from a pool since the backup is not handed out again")
     func pool() async throws {
         try await AgentCluster.with { cluster in

@@ -6,6 +6,7 @@ A test asks for the daemon to be stopped or started by creating the file `stop` 
 import os
 import re
 import shlex
+import tempfile
 import unittest
 from pathlib import Path
 
@@ -177,6 +178,22 @@ class Standalone(BrowserTest):
         console.press("Delete 2")
         console.submit()
         expect(console.main).to_contain_text("No tasks yet")
+
+    def test_backups_and_their_failures_are_listed(self) -> None:
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (directory / "key").write_text("password")
+        covey("backup", "store", "add", "local", str(directory / "store"), "--password-file", str(directory / "key"))
+        self.addCleanup(covey, "backup", "store", "rm", "local")
+        covey("vm", "create", "--name", "saved", "busybox")
+        self.addCleanup(covey, "rm", "--force", "saved")
+        backup = covey("backup", "create", "saved")
+        console = self.logged_in()
+        console.go("Backups")
+        expect(console.row("saved")).to_contain_text(backup)
+        (directory / "store").rename(directory / "gone")
+        covey("backup", "create", "saved", check=False)
+        console.page.reload()
+        expect(console.main).to_contain_text("the last backup failed: backup store local has no repository")
 
     def test_an_administrator_acts_on_the_vms_of_all_tenants(self) -> None:
         covey("kernel", "share")

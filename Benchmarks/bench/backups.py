@@ -1,0 +1,96 @@
+"""Backups of a running VM, against a snapshot and against restic alone."""
+import json
+import os
+import re
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+from .daemon import Daemon
+from .figures import Figure, against
+from .forks import longest_silence, timed
+
+LIMIT = 1800
+# The random data in the volume of the large backups.
+MEBIBYTES = 1024
+
+
+def create_vm(daemon: Daemon, name: str, size: str, mebibytes: int) -> None:
+    """A VM whose volume has incompressible data. The host writes that, since an emulated guest is slow."""
+    daemon.run("volume", "create", name, "--size", size, "--raw")
+    volume = json.loads(daemon.run("volume", "inspect", name, "-o", "json"))["metadata"]["id"]
+    with next(Path(daemon.root, "volumes", volume).iterdir()).open("r+b") as file:
+        for _ in range(mebibytes):
+            file.write(os.urandom(1 << 20))
+    daemon.run("vm", "create", "--name", name, "--memory", "128M", "--volume", f"{name}:/dev/data", "busybox")
+
+
+def new_store(daemon: Daemon) -> list[str]:
+    """Replaces the store by an empty one. Returns the command that runs restic on it."""
+    password = Path(daemon.folder, "password")
+    password.write_text("benchmark", encoding="ascii")
+    store = f"{daemon.folder}/store"
+    shutil.rmtree(store, ignore_errors=True)
+    daemon.run("backup", "store", "add", "--replace", "bench", store, "--password-file", str(password))
+    os.sync()
+    return ["restic", "--no-cache", "--quiet", "--repo", store, "--password-file", str(password)]
+
+
+def first_backup(daemon: Daemon, name: str) -> tuple[float, list[str]]:
+    """Its seconds, and the restic command of its store."""
+    restic = new_store(daemon)
+    milliseconds, _ = timed(daemon, "backup", "create", name, limit=LIMIT)
+    # This waits for the daemon's own listing after the backup.
+    daemon.run("backup", "ls")
+    return milliseconds / 1000, restic
+
+
+def restic_alone(daemon: Daemon, restic: list[str]) -> float:
+    """The seconds that restic takes for the store's archive as a file, into an empty store."""
+    archive = Path(daemon.folder, "disks.tar")
+    with archive.open("wb") as file:
+        subprocess.run([*restic, "dump", "--path", "/disks.tar", "latest", "/disks.tar"], stdout=file, check=True)
+    new_store(daemon)
+    start = time.monotonic()
+    subprocess.run([*restic, "backup", str(archive)], check=True, timeout=LIMIT)
+    seconds = time.monotonic() - start
+    archive.unlink()
+    return seconds
+
+
+def peak_memory(daemon: Daemon, name: str) -> float:
+    """The daemon's peak resident MiB during a backup."""
+    process = Path("/proc", str(daemon.process.pid))
+    (process / "clear_refs").write_text("5", encoding="ascii")
+    first_backup(daemon, name)
+    peak = re.findall(r"VmHWM:\s+(\d+) kB", (process / "status").read_text(encoding="ascii"))
+    return int(peak[0]) / 1024
+
+
+def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
+    create_vm(daemon, "large", "2G", MEBIBYTES)
+    create_vm(daemon, "small", "1G", 1)
+    create_vm(daemon, "empty", "100G", 1)
+    daemon.run("vm", "create", "--name", "plain", "--memory", "128M", "busybox")
+    pairs: dict[str, list[tuple[float, float]]] = {"first": [], "empty": [], "memory": [], "silence": []}
+    for number in range(rounds):
+        seconds, restic = first_backup(daemon, "large")
+        pairs["first"].append((seconds, restic_alone(daemon, restic)))
+        pairs["empty"].append((first_backup(daemon, "empty")[0], first_backup(daemon, "small")[0]))
+        pairs["memory"].append((peak_memory(daemon, "large"), peak_memory(daemon, "small")))
+        during_backup = longest_silence(daemon, "large", "backup", "create", "large")
+        daemon.run("backup", "ls")
+        during_snapshot = longest_silence(daemon, "plain", "snapshot", "create", "plain", f"s{number}")
+        pairs["silence"].append((during_backup, during_snapshot))
+    daemon.run("vm", "rm", "-f", "large", "small", "empty", "plain")
+    daemon.run("volume", "rm", "large", "small", "empty")
+    references = [
+        ("first", "s", "restic alone", "≤ 1.3"), ("empty", "s", "a 1G volume", "1"),
+        ("memory", "MiB", "a backup of 1 MiB", "1"), ("silence", "ms", "a snapshot", "≤ 1"),
+    ]
+    return [
+        against(f"backup-{name}", [ours for ours, _ in pairs[name]], [theirs for _, theirs in pairs[name]], unit,
+                reference, goal=goal)
+        for name, unit, reference, goal in references
+    ]
