@@ -41,6 +41,11 @@ struct VolumeStoreTests {
             let copied = try await store.copy(id, to: copy, progress: quiet)
             #expect(copied.size == .mebibytes(32) && copied.allocated < .mebibytes(1))
             #expect(try readFile(copied.path) == (try readFile(made.path)))
+            try await store.duplicate(made.path, to: "\(folder)/saved")
+            try #require(pwrite(file.raw, "changed", 7, 5 << 20) == 7)
+            for _ in 0..<2 { try await store.install("\(folder)/saved", as: id) }
+            #expect(try readFile(made.path) == readFile(copied.path) && FileFacts(made.path).allocated < 1 << 20)
+            #expect(try Set(listFolder("\(folder)/volumes")) == ["\(id)", "\(copy)"])
             #expect(Set(try await store.list()) == [id, copy])
             for _ in 0..<2 { try await store.remove(id) }
             #expect((await failure { _ = try await store.volume(id) })?.code == .notFound)

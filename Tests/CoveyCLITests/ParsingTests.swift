@@ -52,6 +52,7 @@ import Testing
         ["volume", "ls"], ["volume", "create", "data", "--size", "1G"], ["volume", "inspect", "data"],
         ["volume", "attach", "data", "web:/data"], ["volume", "detach", "data", "web"],
         ["volume", "resize", "data", "--size", "2G"], ["volume", "snapshot", "data", "copy"], ["volume", "rm", "data"],
+        ["volume", "export", "data", "file"], ["volume", "import", "file"],
         ["snapshot", "ls"], ["snapshot", "create", "web", "one"], ["snapshot", "restore", "one", "--as", "shop"],
         ["snapshot", "schedule", "web", "--every", "6h"], ["snapshot", "inspect", "one"],
         ["snapshot", "rm", "one"], ["snapshot", "export", "one", "one.snapshot"],

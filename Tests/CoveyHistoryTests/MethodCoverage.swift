@@ -18,12 +18,12 @@ enum MethodCoverage {
             """
             VirtualMachines/Logs Streams/Pack Registries/Export Registries/CheckLogin Snapshots/Export Tasks/Logs
             Tasks/Download System/RecentLog Registries/Push Files/Stat Files/List Files/Read Files/Watch
-            Files/CreateWatcher Files/ReadWatcher Files/DeleteWatcher
+            Files/CreateWatcher Files/ReadWatcher Files/DeleteWatcher Volumes/Export
             """
         ),
         (
             "they need a registry, mirror, catalog or exported file, and then store data as register and create do",
-            "Images/Build Images/PullEntry Registries/Pull Snapshots/ImportSnapshot"
+            "Images/Build Images/PullEntry Registries/Pull Snapshots/ImportSnapshot Volumes/ImportVolume"
         ),
         (
             "they name or delete data by rules that the ledger of unique names cannot follow",

@@ -130,21 +130,32 @@ private func dieOnce(at point: String) -> (faults: FaultPoints, died: AsyncStrea
         }
     }
 
-    @Test("a volume that a running machine writes to is not copied; once it has stopped it is")
+    @Test("a volume is copied while its VM runs, is suspended or is stopped, and the copy is independent")
     func copyInUse() async throws {
         try await Rig.with { rig in
             try rig.start()
             let volume = try await rig.readyVolume()
             let (machine, created) = try await rig.create("web") { $0.volumes = [volume.mount()] }
-            _ = try await rig.wait(created)
-            let refused = try await rig.volume("copy", source: volume)
-            let ended = try await rig.wait(refused.operation)
-            #expect(ended.status.error?.code == .conflict)
-            #expect(ended.status.error?.remedy == "stop it first: covey vm stop web")
-            let stop = try await rig.want(machine.metadata.id, .stopMachine) { $0.wanted = .stopped }
-            if let stop { _ = try await rig.wait(stop) }
-            let copy = try await rig.volume("copy2", source: volume)
-            #expect(try await rig.wait(copy.operation).status.state == .succeeded)
+            let id = machine.metadata.id
+            try await rig.complete(created)
+            var copies: [VolumeMount] = []
+            let states = ["running", "suspended", "stopped"]
+            for state in states {
+                try rig.write(state, to: volume.mount())
+                if state != "running" {
+                    try await rig.complete(rig.want(id, .startMachine) { $0.wantStart(cold: false) })
+                    try await rig.complete(
+                        rig.want(id, state == "suspended" ? .suspendMachine : .stopMachine) { spec in
+                            spec.wanted = .stopped
+                            spec.suspends = state == "suspended"
+                        })
+                }
+                let copy = try await rig.volume(state, source: volume)
+                try await rig.complete(copy.operation)
+                #expect(rig.host.living(id).count == (state == "running" ? 1 : 0))
+                copies.append(copy.volume.mount())
+            }
+            #expect(try copies.map(rig.read) == states)
         }
     }
 

@@ -71,6 +71,16 @@ struct ResticTests {
             try await restic.write(backup, manifest, to: store) { try writeAll($0, data) }
             let listed = try #require(try await restic.list(store).first)
             #expect(listed.backup == backup && listed.isComplete)
+            // No lock can be written, as in a read-only store.
+            try removeTree("\(directory)/store/locks")
+            try writeFileAtomically("\(directory)/store/locks", [])
+            let count = Mutex(0)
+            try await restic.read(listed, from: store) { pipe in
+                while let part = try readSome(pipe), !part.isEmpty { count.withLock { $0 += part.count } }
+            }
+            #expect(count.withLock { $0 } == data.count)
+            try removeFile("\(directory)/store/locks")
+
             let packs = try listFolder("\(directory)/store/data").flatMap { group in
                 try listFolder("\(directory)/store/data/\(group)").map { "\(directory)/store/data/\(group)/\($0)" }
             }

@@ -23,7 +23,8 @@ import Testing
         // The first message of these streams carries it one level down.
         let wrapped: Set = [
             "ExecRequest", "AttachRequest", "ConsoleRequest", "ImportKernelRequest", "RegisterImageRequest",
-            "ImportSnapshotRequest", "UnpackRequest", "DialRequest", "OpenShellRequest", "WriteFileRequest",
+            "ImportSnapshotRequest", "ImportVolumeRequest", "UnpackRequest", "DialRequest", "OpenShellRequest",
+            "WriteFileRequest",
         ]
         for method in try APIDescriptors().methods {
             guard let rule = APIServices.rules[method.path], rule.scope == .tenant else { continue }

@@ -253,6 +253,22 @@ final class FakeGateway: NodeGateway {
 
     func backups(on node: NodeID) -> any BackupGateway { FakeBackups(engine: backupEngine) }
 
+    func exportVolume(
+        on node: NodeID, _ volume: Volume, output: @escaping @Sendable ([UInt8]) async throws -> Void
+    ) async throws {
+        try await output(Array("all of \(volume.metadata.name)".utf8))
+    }
+
+    /// The upload is the volume's name, and it has a mebibyte for each byte.
+    func unpackVolume(
+        on node: NodeID, in spool: SpoolToken, isImage: Bool
+    ) async throws -> (manifest: VolumeManifest, size: ByteCount) {
+        let bytes = state.withLock { $0.spooled[spool.token]?[.volume] } ?? []
+        guard !bytes.isEmpty else { throw CoveyError(.invalid, "no volume") }
+        let manifest = VolumeManifest(name: String(decoding: bytes, as: UTF8.self), format: isImage ? .raw : .ext4)
+        return (manifest, ByteCount(Int64(bytes.count) << 20))
+    }
+
     func forget(on node: NodeID, access token: String) async throws {
         state.withLock { _ = $0.kept.removeValue(forKey: token) }
     }

@@ -70,8 +70,16 @@ package struct Restic: BackupEngine {
     }
 
     package func read(_ stored: StoredBackup, from access: BackupAccess, archive: @escaping PipeTransfer) async throws {
-        let arguments = ["--no-lock"] + (try Self.dump(.archive, stored.archive, of: stored))
-        try await explained(access) { try await commands.run(arguments, access, .output(archive)) }
+        let arguments = try Self.dump(.archive, stored.archive, of: stored)
+        try await explained(access) {
+            // The lock keeps retention from moving data during a long download.
+            do { try await commands.runLocking(arguments, access, .output(archive), patience: .seconds(60)) } catch let
+                failure as ResticFailure where failure.isAboutLock
+            {
+                // The store is read-only or full, or a host has died while it had the exclusive lock.
+                try await commands.run(["--no-lock"] + arguments, access, .output(archive))
+            }
+        }
     }
 
     package func remove(_ backups: [StoredBackup], from access: BackupAccess) async throws {
@@ -99,7 +107,7 @@ package struct Restic: BackupEngine {
         return ["dump", snapshot, "/\(part.file)"]
     }
 
-    /// The output of a command that only reads. It takes no lock, so a read-only or a locked store can be restored from.
+    /// The output of a short command that only reads. It takes no lock, so it works on a read-only or locked store.
     private func query(_ arguments: [String], _ access: BackupAccess) async throws -> [UInt8] {
         let output = Mutex<[UInt8]>([])
         let collect: PipeTransfer = { pipe in

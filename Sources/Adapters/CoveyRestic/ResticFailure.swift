@@ -53,6 +53,9 @@ struct ResticFailure: Error {
         lines = ["no data was transferred for \(limit.text)"] + Self.lines(of: errors).suffix(1)
     }
 
+    /// Whether restic could not take its lock, for any reason.
+    var isAboutLock: Bool { kind == .locked || lines.contains { $0.contains("unable to create lock") } }
+
     func error(for access: BackupAccess) -> CoveyError {
         let name = access.store.metadata.name
         let store = "backup store \(name)"

@@ -12,7 +12,7 @@ extension LocalGateway {
         switch part {
         case .image: 256 << 30
         // The largest disk and the largest memory that a machine can have.
-        case .snapshot: 65 << 40
+        case .snapshot, .volume: 65 << 40
         case .kernel, .modules: 2 << 30
         }
     }
@@ -104,7 +104,7 @@ extension LocalGateway {
 
     private func path(_ spool: SpoolToken, _ part: SpoolPart) -> String {
         switch part {
-        case .kernel, .image, .snapshot: agent.spool.path("\(spool)")
+        case .kernel, .image, .snapshot, .volume: agent.spool.path("\(spool)")
         case .modules: agent.spool.path("\(spool)") + ".modules"
         }
     }

@@ -47,7 +47,8 @@ package enum SparseFile {
         return bytes.isEmpty ? nil : (start, bytes)
     }
 
-    private static func isZero(_ bytes: [UInt8]) -> Bool {
+    /// Whether all bytes are zero.
+    package static func isZero(_ bytes: [UInt8]) -> Bool {
         bytes.withUnsafeBytes { bytes in
             guard let base = bytes.baseAddress, !bytes.isEmpty else { return true }
             return bytes[0] == 0 && memcmp(base, base + 1, bytes.count - 1) == 0

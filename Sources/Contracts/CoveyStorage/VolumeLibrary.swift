@@ -34,8 +34,12 @@ package protocol VolumeLibrary: Sendable {
     /// is there. Nobody may write to the other one meanwhile. Errors: ``ErrorCode/notFound``, ``ErrorCode/exhausted``.
     func copy(_ source: VolumeID, to id: VolumeID, progress: @escaping ProgressHandler) async throws -> StoredVolume
 
-    /// Makes a raw file a volume, by a hard link where possible. One that is there is replaced.
+    /// Makes a raw file a volume, by a hard link where possible. One that is there is replaced atomically.
     func install(_ file: String, as id: VolumeID) async throws
+
+    /// Copies a raw file that nobody writes to, sharing its blocks where the file system can, and syncs the copy.
+    /// Errors: ``ErrorCode/exhausted``.
+    func duplicate(_ file: String, to path: String) async throws
 
     /// The volume under an id. Errors: ``ErrorCode/notFound``.
     func volume(_ id: VolumeID) async throws -> StoredVolume

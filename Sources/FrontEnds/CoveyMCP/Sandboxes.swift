@@ -92,6 +92,7 @@ actor Sandboxes {
         }
         // The sandbox keeps running if somebody has deleted the snapshot.
         let snapshot = try await client.snapshots.get("\(all[number - 1])")
+        try snapshot.requireNoVolumes(for: "a sandbox")
         // A cancelled call must not leave it stopped.
         try await Task {
             try await client.operations.complete(client.machines.kill(vm, powerOff: true))

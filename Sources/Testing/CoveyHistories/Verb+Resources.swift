@@ -84,7 +84,7 @@ extension Verb {
             try draw.require(
                 draw.records.machine(snapshot.spec.machine.name)?.status.phase == .stopped || draw.chance(5))
             let name = snapshot.metadata.name
-            return try draw.covey("snapshot restore \(name)", .reverts(snapshot.spec.machine.name, to: name))
+            return try draw.covey("snapshot restore --force \(name)", .reverts(snapshot.spec.machine.name, to: name))
         },
         Verb("snapshot rm", 2, "Snapshots/Delete") { draw in
             let name = try draw.snapshot().metadata.name

@@ -49,6 +49,10 @@ struct AvailabilityTests {
         try await drainInBrowser(cluster)
         try await a.succeed("vm", "migrate", "db", "--to", "b", "--mode", "live")
         try await a.succeed("volume", "create", "spare", "--size", "16M", "--node", "b")
+        let exported = try await a.succeed("volume", "export", "spare", "-").bytes
+        try await a.succeed("volume", "import", "--node", "b", "-", "imported", input: exported)
+        #expect(try await a.succeed("volume", "ls").text.contains(#/imported +ready +16 MiB +ext4 +b\s/#))
+        try await a.succeed("volume", "rm", "imported")
         let drain = try await a.run("node", "drain", "b")
         #expect(try await a.succeed("volume", "ls").text.contains(#/spare +ready +16 MiB +ext4 +[ac]\s/#))
         #expect(

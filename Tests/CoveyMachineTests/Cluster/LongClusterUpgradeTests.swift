@@ -33,7 +33,10 @@ struct LongClusterUpgradeTests {
                     #expect(try await a.run("task", "logs", "batch.11").text.isEmpty, "tasks must still be queued")
                     // The latest release has this feature, so it works while the versions are mixed.
                     try await a.succeed("vm", "set", "on-b", "--cluster-port", "8080:80")
-                    #expect(try await a.status().warnings.contains("off until node b is upgraded: replica-moves"))
+                    #expect(
+                        try await a.status().warnings.contains {
+                            $0.hasPrefix("off until node b is upgraded: ") && $0.contains("replica-moves")
+                        })
                 }
                 try await a.succeed("task", "wait", "batch")
                 for index in 0..<12 {

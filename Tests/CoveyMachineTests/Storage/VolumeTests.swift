@@ -82,7 +82,7 @@ struct VolumeTests {
         try await host.remove("keep")
     }
 
-    @Test("of two machines one may write to a volume; the other is refused, and so is the volume's removal")
+    @Test("of two machines one may write to a volume; it is snapshotted and exported meanwhile, but not removed")
     func exclusive() async throws {
         let host = try await TestHost.current()
         try await host.succeed("volume", "create", "only", "--size", "32M")
@@ -93,6 +93,9 @@ struct VolumeTests {
         #expect(reader.code == 4 && reader.isClearError, "\(reader)")
         let removal = try await host.run("volume", "rm", "only")
         #expect(removal.code == 4 && removal.error.contains("vm first"), "\(removal)")
+        let steps = VolumeSnapshotSteps(host: host, vm: "first", volume: "only")
+        try await steps.snapshotAndRevert()
+        try await steps.exportAndImport()
         try await host.succeed("vm", "stop", "first")
         try await host.succeed("volume", "detach", "only", "first")
         for name in ["one", "two"] {
@@ -171,20 +174,17 @@ struct VolumeTests {
         try await host.remove("dirty")
     }
 
-    @Test("a copy has the content and a life of its own, and none is made under a machine that writes")
+    @Test("a volume is copied while its VM writes to it, and snapshotted with its paused VM")
     func snapshot() async throws {
         let host = try await TestHost.current()
         try await host.succeed("volume", "create", "origin", "--size", "32M")
         try await host.succeed("vm", "create", "--name", "user", "--volume", "origin:/data", "busybox")
         try await host.succeed("exec", "user", "--", "sh", "-c", "echo before > /data/file")
-        let refused = try await host.run("volume", "snapshot", "origin", "copy")
-        #expect(refused.code == 4 && refused.error.contains("covey vm stop user"), "\(refused)")
-        try await host.succeed("vm", "stop", "user")
         try await host.succeed("volume", "snapshot", "origin", "copy")
-        try await host.succeed("vm", "start", "user")
         try await host.succeed("exec", "user", "--", "sh", "-c", "echo after > /data/file")
         let read = try await host.succeed("run", "--rm", "--volume", "copy:/data", "busybox", "--", "cat", "/data/file")
         #expect(read.text == "before\n")
+        try await VolumeSnapshotSteps(host: host, vm: "user", volume: "origin").snapshotPaused()
         try await host.succeed("vm", "rm", "-f", "user")
         try await host.remove("origin", "copy")
     }

@@ -62,6 +62,7 @@ struct HostAccessTests {
                 "name=of-task&machine=own&path=/v&readOnly=true",
             ])
         ),
+        ("Volumes/Export", .uses(["name=of-vm", "name=of-task"])),
         ("Volumes/Detach", .uses(["name=of-vm&machine=job"])),
         (
             "VirtualMachines/Update",
@@ -93,7 +94,7 @@ struct HostAccessTests {
             """
             VirtualMachines/List Volumes/Create Volumes/List Snapshots/List Snapshots/ImportSnapshot Pools/List \
             Tasks/List Tasks/Count Images/Build Images/Get Images/List Images/Register Images/PullEntry Images/Delete \
-            Images/Rename Registries/Push \
+            Images/Rename Registries/Push Volumes/ImportVolume \
             Images/Tag Images/Prune Images/Share Catalogs/List Registries/Pull Registries/Export Registries/CheckLogin \
             Kernels/ImportKernel Kernels/Get Kernels/List Kernels/Delete Kernels/SetDefault Kernels/Share \
             Networks/Create Networks/Get Networks/List Networks/Update Networks/Delete Operations/Get Operations/List \

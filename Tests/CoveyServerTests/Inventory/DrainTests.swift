@@ -49,6 +49,24 @@ struct DrainTests {
         }
     }
 
+    @Test("a snapshot moves with its copies of volumes, and its VM can be reverted on the new node")
+    func snapshotWithVolume() async throws {
+        try await AgentCluster.with { cluster in
+            let records = cluster.repositories
+            let volume = try await cluster.addVolume("data", on: cluster.c)
+            let id = try await cluster.addMachine("db", on: cluster.c, volume: volume)
+            let snapshot = try await cluster.addSnapshot("warm", of: id)
+            try cluster.write("changed", to: cluster.c.path(volume))
+            try await cluster.stop(id)
+            #expect(try await cluster.drain(cluster.c).contains("snapshot warm: moved"))
+            try await until { try listFolder(cluster.c.layout.snapshots) == [] }
+            try await cluster.finish(
+                records.snapshots.restore(snapshot, overwritesVolumes: true, requestID: "back").operation)
+            #expect(
+                try await cluster.read(cluster.host(records.volumes.get(volume).status.node).path(volume)) == "data")
+        }
+    }
+
     @Test("a drain waits until a replica has been made again, and fails if no node can take it")
     func replica() async throws {
         try await AgentCluster.with { cluster in

@@ -49,10 +49,20 @@ package struct VolumeStore: VolumeLibrary {
     }
 
     package func install(_ file: String, as id: VolumeID) async throws {
-        try await remove(id)
-        _ = try await publish(id) { path in
+        _ = try await publish(id, replaces: true) { path in
             try await pool.run { cancellation in
                 if Glibc.link(file, path) != 0 { try FileCopy.copy(file, to: path) { cancellation.isCancelled } }
+            }
+        }
+    }
+
+    package func duplicate(_ file: String, to path: String) async throws {
+        try await pool.run { cancellation in
+            do {
+                try FileCopy.copy(file, to: path, .shared)
+            } catch let error as CoveyError where error.code == .unsupported {
+                try requireRoom(forCopyOf: [file], in: parentFolder(path), "the copy of a volume")
+                try FileCopy.copy(file, to: path, .sparse) { cancellation.isCancelled }
             }
         }
     }
@@ -126,12 +136,12 @@ package struct VolumeStore: VolumeLibrary {
 
     /// Makes a volume's file in a folder beside, and puts it in its place when it is whole and durable.
     private func publish(
-        _ id: VolumeID, _ make: (String) async throws -> Void
+        _ id: VolumeID, replaces: Bool = false, _ make: (String) async throws -> Void
     ) async throws -> StoredVolume {
         let staging = "\(root)/\(VolumeStore.staged)\(id)"
         let isThere = try await pool.run { _ in
             try makeFolder(root)
-            if fileExists("\(place(id))/\(VolumeStore.file)") { return true }
+            if !replaces, fileExists("\(place(id))/\(VolumeStore.file)") { return true }
             try removeTree(staging)
             try makeFolder(staging)
             return false
@@ -142,9 +152,7 @@ package struct VolumeStore: VolumeLibrary {
             return try await pool.run { _ in
                 let file = try openFile("\(staging)/\(VolumeStore.file)", .readOnly)
                 try check("fsync", staging) { fsync(file.raw) }
-                try syncFolder(staging)
-                try check("rename", staging) { rename(staging, place(id)) }
-                try syncFolder(root)
+                try putInPlace(staging, id)
                 return try look(id)
             }
         } catch {
@@ -152,6 +160,18 @@ package struct VolumeStore: VolumeLibrary {
             try await BlockingPool("covey-volumes").run { @Sendable () throws in try removeTree(staging) }
             throw error
         }
+    }
+
+    /// Moves a staged directory into place, or only its file if the volume has a directory already.
+    private func putInPlace(_ staging: String, _ id: VolumeID) throws {
+        guard fileExists(place(id)) else {
+            try syncFolder(staging)
+            try check("rename", staging) { rename(staging, place(id)) }
+            return try syncFolder(root)
+        }
+        try check("rename", staging) { rename("\(staging)/\(VolumeStore.file)", "\(place(id))/\(VolumeStore.file)") }
+        try syncFolder(place(id))
+        try removeTree(staging)
     }
 
     private func look(_ id: VolumeID) throws -> StoredVolume {

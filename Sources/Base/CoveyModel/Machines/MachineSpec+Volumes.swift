@@ -1,4 +1,7 @@
 extension MachineSpec {
+    /// The volumes that it may write to, claimed or not, except those that are being detached.
+    package var writableVolumes: [VolumeMount] { declaredVolumes.filter { !$0.readOnly && !$0.leaving } }
+
     /// Adds a volume that a machine sees from its next start on; one that it has so already changes nothing.
     ///
     /// - Parameters:

@@ -19,6 +19,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case replicaMoves = "replica-moves"
     /// Backup stores, schedules and operations.
     case backups
+    /// Snapshots that contain volumes or are of paused VMs, and the export and import of volumes.
+    case volumeSnapshots = "volume-snapshots"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

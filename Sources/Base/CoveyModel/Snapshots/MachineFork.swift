@@ -137,13 +137,16 @@ extension VirtualMachine {
                 remedy: "create the VM without --share, and copy files in with covey cp or covey workspace",
                 resource: resource)
         }
-        if isSnapshot || !spec.forksVolumes,
-            let mount = spec.declaredVolumes.first(where: { !$0.readOnly && !$0.leaving })
-        {
+        if isSnapshot, let mount = spec.unclaimedVolumes.first(where: { !$0.readOnly }) {
+            throw CoveyError(
+                .conflict, "vm \(name) has left volume \(mount.volume) to another VM",
+                remedy: "claim it back first: covey vm start \(name)", resource: resource)
+        }
+        if !isSnapshot, !spec.forksVolumes, let mount = spec.writableVolumes.first {
             throw CoveyError(
                 .unsupported, "vm \(name) writes to volume \(mount.volume), which can have only one writer",
-                remedy: "covey volume detach \(mount.volume) \(name), or attach it with :ro"
-                    + (isSnapshot ? "" : ", or create the VM with --fork-volumes"), resource: resource)
+                remedy: "covey volume detach \(mount.volume) \(name), or attach it with :ro, or create the VM with "
+                    + "--fork-volumes", resource: resource)
         }
         guard spec.scratch == nil else {
             throw CoveyError(

@@ -57,6 +57,8 @@ package struct SnapshotStatus: Hashable, Codable, Sendable {
     package var memory: ByteCount?
     /// Bytes that the disk had written since what it stood on before.
     package var disk: ByteCount?
+    /// The copies of the VM's writable volumes, from the same instant as the disk.
+    @EmptyWhenAbsent package var volumes: [SnapshotVolume] = []
     /// The VMM that wrote the memory; nil without one.
     package var driver: DriverName?
     /// The VMM's version.
@@ -114,7 +116,8 @@ extension VirtualMachine {
     ///
     /// - Parameter drivers: The drivers whose machines can be forked.
     package func checkSnapshot(drivers: [DriverName]) throws(CoveyError) {
-        guard status.phase == .stopped || status.phase == .failed else {
+        let isPaused = status.phase == .paused && spec.wanted == .paused && spec.pool == nil
+        guard status.phase == .stopped || status.phase == .failed || isPaused else {
             return try checkFork(drivers: drivers, isSnapshot: true)
         }
         let name = metadata.name

@@ -1,9 +1,9 @@
 /// What the file of a snapshot says of it, as JSON.
 package struct SnapshotManifest: Hashable, Codable, Sendable {
     /// The newest format of the file that this program knows.
-    package static let currentVersion = 1
+    package static let currentVersion = 2
 
-    /// The file's format.
+    /// The file's format: 2 if it has volumes, so that a version that would drop them refuses it.
     package var version: Int
     /// The snapshot, as it was where it was exported.
     package var snapshot: Snapshot
@@ -20,7 +20,7 @@ package struct SnapshotManifest: Hashable, Codable, Sendable {
 
     /// The manifest of a snapshot that is exported.
     package init(snapshot: Snapshot, disk: ByteCount, image: Image, kernel: Kernel) {
-        version = Self.currentVersion
+        version = snapshot.status.volumes.isEmpty ? 1 : 2
         self.snapshot = snapshot
         self.disk = disk
         architecture = image.spec.architecture

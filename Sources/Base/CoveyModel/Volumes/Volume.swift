@@ -57,6 +57,10 @@ package struct VolumeSpec: Hashable, Codable, Sendable {
     package var format: VolumeFormat
     /// The volume that it was copied from; nil for a new one.
     package var source: VolumeID?
+    /// The snapshot that it was restored from, for a new VM; nil for any other.
+    package var snapshot: SnapshotID?
+    /// The token of the upload that it was imported from; nil for any other.
+    package var upload: String?
     /// The machines that have it: one that may write, or any number that may read.
     package var attachments: [VolumeAttachment]
     /// Whether it is to be deleted.

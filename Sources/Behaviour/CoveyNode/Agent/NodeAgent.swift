@@ -14,6 +14,7 @@ package final class NodeAgent: Sendable {
     package let repositories: Repositories
     package let storage: NodeStorage
     package let snapshotTransfer: SnapshotTransfer
+    package let volumeTransfer: VolumeTransfer
     package let backupReader: BackupReader
     package let consoles = ConsoleSeats()
     /// Live progress of builds.
@@ -47,8 +48,13 @@ package final class NodeAgent: Sendable {
         artifacts = ArtifactController(
             node, repositories: repositories, images: host.images, local: services.artifacts,
             builder: services.builder, spool: services.spool, inventory: services.inventory, progress: progress)
+        volumeTransfer = VolumeTransfer(
+            node: node,
+            reader: VolumeReader(
+                records: repositories.volumes, machines: services.machines, library: host.volumes,
+                gate: services.volumeGate, copies: services.diskCopies), spool: services.spool)
         volumes = VolumeController(
-            node, records: repositories.volumes, operations: repositories.operations, machines: services.machines,
+            node, records: repositories.volumes, operations: repositories.operations, transfer: volumeTransfer,
             library: host.volumes, gate: services.volumeGate, progress: progress)
         snapshots = SnapshotController(
             node, records: repositories.snapshots, operations: repositories.operations, machines: services.machines,

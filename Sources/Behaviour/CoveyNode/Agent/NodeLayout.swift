@@ -55,6 +55,10 @@ package struct NodeLayout: Hashable, Sendable {
     func snapshot(_ id: TemplateID) -> String { "\(snapshots)/\(id)" }
     /// The disk of a snapshot, as that of a template.
     func snapshotDisk(_ id: TemplateID) -> String { "\(snapshots)/\(id).root" }
+    /// The directory of a snapshot's copies of volumes.
+    func snapshotVolumes(_ id: TemplateID) -> String { "\(snapshots)/\(id).volumes" }
+    /// Where a ``VolumeRevert`` stages a VM's volumes.
+    func revert(_ id: MachineID) -> String { "\(folder(id))/revert" }
     /// What several root disks stand on.
     var layers: String { "\(machines)/.layers" }
     /// The layer that the disk of a run became for a template, without an extension.

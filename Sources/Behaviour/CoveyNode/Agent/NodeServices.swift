@@ -58,7 +58,8 @@ final class NodeServices: Sendable {
             node: node, records: repositories.kernels, kernels: host.kernels, drivers: drivers, templates: bootTemplates
         )
         snapshotFiles = SnapshotFiles(
-            node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories)
+            node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories,
+            volumes: SnapshotVolumes(node: node, repositories: repositories, library: host.volumes, gate: volumeGate))
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
         diskCopies = DiskCopies(
             node, machines: machines,

@@ -2,7 +2,6 @@ internal import CoveyArchive
 internal import CoveyModel
 internal import CoveyStorage
 internal import CoveySystem
-internal import Glibc
 
 /// A backup's data: a tar archive of sparse files, which GNU tar can unpack too. All calls block.
 struct BackupArchive: Sendable {
@@ -64,26 +63,12 @@ struct BackupArchive: Sendable {
                 let name = String(decoding: entry.name, as: UTF8.self)
                 guard entry.kind == .file, let target = missing.removeValue(forKey: name) else { continue }
                 guard target.sizes.contains(entry.size) else { throw damaged("\(name) has the wrong size") }
-                try write(entry, of: reader, to: target.path)
+                try reader.extract(entry, to: target.path)
             }
         } catch let error as CoveyError where error.code == .unavailable || error.code == .invalid {
             throw damaged(error.message)
         }
         if let name = missing.keys.min() { throw damaged("\(name) is missing") }
-    }
-
-    private static func write(_ entry: TarEntry, of reader: TarReader, to path: String) throws {
-        let file = try openFile(path, [.writeOnly, .create, .truncate, .noFollow])
-        try check("ftruncate", path) { ftruncate(file.raw, off_t(entry.size)) }
-        for piece in entry.data {
-            var offset = piece.offset
-            while offset < piece.offset + piece.length {
-                let bytes = try reader.data(limit: piece.offset + piece.length - offset)
-                try writeAll(file.raw, bytes, at: Int(offset), path)
-                offset += Int64(bytes.count)
-            }
-        }
-        try check("fsync", path) { fsync(file.raw) }
     }
 
     private static func damaged(_ what: String) -> CoveyError {

@@ -28,7 +28,7 @@ struct IdleDisks: Sendable {
             }
             let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
             try await requireRoom(for: copies, in: directory)
-            guard try await copy(copies.volumes, progress: progress) else { return nil }
+            guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }
             if let path = copies.root { try await flattenRoot(of: machine, to: path) }
             // A deletion that began meanwhile may have taken files away.
             try await machines.get(id).checkBackup()
@@ -37,13 +37,17 @@ struct IdleDisks: Sendable {
     }
 
     /// Copies volumes to their paths. Returns false while `covey cp` has one. Errors: ``ErrorCode/conflict`` if a VM does.
-    func copy(_ paths: [VolumeID: String], progress: @escaping DiskCopies.Progress) async throws -> Bool {
+    ///
+    /// - Parameter heldBack: A VM whose start waits for a loan, and so writes nothing whatever its phase.
+    func copy(_ paths: [VolumeID: String], heldBack: MachineID? = nil, progress: @escaping DiskCopies.Progress)
+        async throws -> Bool
+    {
         paths.keys.forEach(gate.enter)
         defer { paths.keys.forEach(gate.leave) }
         guard !paths.keys.contains(where: { gate.isBusy($0, readOnly: true) }) else { return false }
         var sources: [(source: StoredVolume, target: String)] = []
         for (id, path) in paths {
-            try await checkUnwritten(id)
+            try await checkUnwritten(id, except: heldBack)
             sources.append((try await volumes.volume(id), path))
         }
         let total = sources.reduce(0) { $0 + $1.source.size.bytes }
@@ -84,9 +88,9 @@ struct IdleDisks: Sendable {
         }
     }
 
-    private func checkUnwritten(_ id: VolumeID) async throws {
+    private func checkUnwritten(_ id: VolumeID, except machine: MachineID?) async throws {
         let volume = try await records.get(id)
-        for user in volume.spec.attachments where !user.readOnly {
+        for user in volume.spec.attachments where !user.readOnly && user.machine != machine {
             guard let status = try await ifFound({ try await machines.get(user.machine).status }),
                 !status.phase.holdsNothing, status.mayUse(id)
             else { continue }

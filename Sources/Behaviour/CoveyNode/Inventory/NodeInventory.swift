@@ -62,7 +62,9 @@ final class NodeInventory: Sendable {
             return try await list(parentFolder(volumes.place(VolumeID(high: 0, low: 0))))
                 .filter { $0.suffix.isEmpty || $0.suffix.hasPrefix(".aside-") }
         case .snapshot:
-            let disks = try await list(node.layout.snapshots).filter { $0.suffix.hasPrefix(".root") }
+            let disks = try await list(node.layout.snapshots).filter {
+                $0.suffix.hasPrefix(".root") || $0.suffix == ".volumes"
+            }
             return Set(disks.map(\.id)).sorted().map {
                 Entry(kind: kind, id: $0, path: "\(node.layout.snapshots)/\($0)")
             }

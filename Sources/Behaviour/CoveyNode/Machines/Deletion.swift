@@ -48,11 +48,7 @@ struct Deletion {
         try vm.faults.reach("delete.folder")
         try await vm.store.remove(result: result)
         visits.forget(vm.id)
-        if machine.spec.removeWhenStopped {
-            for id in machine.spec.declaredVolumes.filter(\.anonymous).compactMap(\.volumeID) {
-                try await vm.store.discard(volume: id)
-            }
-        }
+        for id in machine.volumesToDiscard.compactMap(\.volumeID) { try await vm.store.discard(volume: id) }
         try vm.faults.reach("delete.removed")
         try await operations.finishAfterDeletion()
     }
@@ -67,5 +63,13 @@ struct Deletion {
                     snapshot.metadata.id, node: vm.node.id, requestID: "owner-\(snapshot.metadata.id)")
             } catch let error as CoveyError where error.code == .conflict || error.code == .notFound { continue }
         }
+    }
+}
+
+extension VirtualMachine {
+    /// Its anonymous volumes under `--rm`, or else the copies that it got for a first run that never began.
+    fileprivate var volumesToDiscard: [VolumeMount] {
+        if spec.removeWhenStopped { return spec.declaredVolumes.filter(\.anonymous) }
+        return beginsAsCopy && !isItsOwnOrigin ? spec.writableVolumes.filter(\.anonymous) : []
     }
 }

@@ -112,7 +112,9 @@ package struct MachinePlanner: Sendable {
         case .alive(let paused, let unwell, let ending):
             let action = withRun(spec, status, paused: paused, unwell: unwell, ending: ending)
             // What is wanted of the machine itself comes first.
-            guard action == .nothing, spec.wanted == .running, !ending, let fork = spec.fork else { return action }
+            guard action == .nothing, !ending, let fork = spec.fork,
+                spec.wanted == .running || spec.wanted == .paused && fork.isSnapshot && spec.pool == nil
+            else { return action }
             let isDone = status.forked?.template == fork.template || status.forking == fork.template
             return isDone ? action : .fork
         }

@@ -76,13 +76,15 @@ extension MachineWorker {
             vm, hooks: hooks, cleanup: cleanup, channels: channels, guests: host.guests, supervisor: host.supervisor,
             operations: operations,
             setup: GuestSetup(vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts))
+        let revert = VolumeRevert(vm: vm, snapshots: files, layers: layers, images: host.images)
         let starter = RunStarter(
             vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,
             operations: operations, templateStart: templateStart,
             preparation: StartPreparation(
                 vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
                 copyGuests: services.copyGuests.launcher, drivers: drivers, disks: host.disks, layers: layers,
-                merge: merge, hostKeys: services.hostKeys, checkHost: host.preflight))
+                merge: merge, restored: RestoredVolumes(vm: vm, snapshots: files), revert: revert,
+                hostKeys: services.hostKeys, checkHost: host.preflight))
         let deletion = Deletion(
             vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
             channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
@@ -92,7 +94,7 @@ extension MachineWorker {
             recovery: Recovery(
                 vm: vm, runner: runner, cleanup: cleanup, saved: saved, operations: operations, boot: boot,
                 arrival: Arrival(vm: vm, copies: services.incoming, disks: host.disks, volumes: host.volumes),
-                early: services.early, drivers: drivers, supervisor: host.supervisor),
+                revert: revert, early: services.early, drivers: drivers, supervisor: host.supervisor),
             actions: MachineActions(
                 vm: vm, starter: starter, runner: runner, pause: pause, expiry: expiry, suspend: suspend,
                 capture: capture, clone: clone, deletion: deletion),

@@ -113,7 +113,7 @@ struct SavedMemory: Sendable {
         do {
             try snapshot.checkUsable()
             guard snapshot.status.memory != nil, !machine.spec.startsCold else { return nil }
-            let record = try await vm.pool.run { try source.readRecord() }
+            var record = try await vm.pool.run { try source.readRecord() }
             try await drivers.checkRestorable(record)
             let (had, has) = (record.spec.networks.count, machine.spec.networks.count)
             guard had == has else { throw CoveyError(.conflict, "the snapshot has \(had) networks, the VM has \(has)") }
@@ -123,9 +123,11 @@ struct SavedMemory: Sendable {
                 let memory = try await snapshots.memories.load(
                     template, source, size: ByteCount(size), driver: record.driver, verify: { _ = try source.read($0) })
             {
+                try record.replaceVolumes(withThoseOf: machine)
                 return KeptRun(source, record, memory, state: source.devices, template: template)
             }
-            let verified = try await vm.pool.run { try source.read($0) }
+            var verified = try await vm.pool.run { try source.read($0) }
+            if !machine.isItsOwnOrigin { try verified.replaceVolumes(withThoseOf: machine) }
             return KeptRun(source, verified)
         } catch let error as CoveyError where !error.isOutage && error.code != .cancelled {
             // The VM is untouched, so its next start is an ordinary one.

@@ -49,6 +49,10 @@ final class SnapshotController: Sendable {
             // Who is about to begin with it needs it for a moment only.
             let local = try await machines.list()
             if local.contains(where: { $0.needsSnapshot(id) }) { return .seconds(1) }
+            let reverting = try await node.pool.run { [layout = node.layout] in
+                try VolumeRevert.committed(snapshot.spec.machine.machine, layout)
+            }
+            if reverting == id { return .seconds(1) }
             for machine in local
             where machine.beginsAsCopy && machine.isItsOwnOrigin && machine.spec.origin?.template == id.template {
                 try await machines.writer(machine.metadata.id).updateSpec { $0.origin = nil }

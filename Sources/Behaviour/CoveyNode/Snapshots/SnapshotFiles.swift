@@ -3,25 +3,27 @@ internal import CoveyRepositories
 internal import CoveyStorage
 internal import CoveySystem
 
-/// The files of a node's snapshots: a disk on immutable layers and, if the VM was running, its memory.
+/// The files of a node's snapshots: a disk on immutable layers, copies of volumes and, if the VM was running, its memory.
 final class SnapshotFiles: Sendable {
     private let node: NodeContext
     private let records: Snapshots
     private let disks: any MachineDiskStore
     private let layers: DiskLayers
     let memories: SharedMemories
+    let volumes: SnapshotVolumes
     /// Snapshots that are being imported.
     let imports = Turns<SnapshotID>()
 
     init(
         _ node: NodeContext, records: Snapshots, disks: any MachineDiskStore, layers: DiskLayers,
-        memories: SharedMemories
+        memories: SharedMemories, volumes: SnapshotVolumes
     ) {
         self.node = node
         self.records = records
         self.disks = disks
         self.layers = layers
         self.memories = memories
+        self.volumes = volumes
     }
 
     func directory(_ template: TemplateID) -> KeptMemory { KeptMemory(folder: node.layout.snapshot(template)) }
@@ -97,6 +99,7 @@ final class SnapshotFiles: Sendable {
 
     func removeFiles(_ template: TemplateID) async throws {
         try await node.pool.run { try self.directory(template).remove() }
+        try await volumes.remove(template)
         try await disks.remove(at: node.layout.snapshotDisk(template))
         try node.faults.reach("snapshot.files")
         try await layers.collect()

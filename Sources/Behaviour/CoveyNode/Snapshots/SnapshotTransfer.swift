@@ -53,6 +53,7 @@ package struct SnapshotTransfer: Sendable {
             throw CoveyError(.unsupported, "this node's root disks do not support layers")
         }
         try await snapshots.removeFiles(template)
+        try await snapshots.volumes.adopt(template, from: directory)
         let (kept, disk) = (snapshots.directory(template), "\(directory)/\(SnapshotArchive.disk)")
         try await node.pool.run {
             try removeFile("\(disk).link")
@@ -93,6 +94,7 @@ package struct SnapshotTransfer: Sendable {
             guard hasMemory else { return try makeFolder(place.folder) }
             _ = try memory.share(with: place)
         }
+        try await snapshots.volumes.link(snapshot, into: place.folder)
         try await layers.withChainsLocked {
             try await disks.share(node.layout.snapshotDisk(template), with: node.layout.templateDisk(copy), over: image)
         }
@@ -103,7 +105,7 @@ package struct SnapshotTransfer: Sendable {
         let manifest = SnapshotManifest(
             snapshot: snapshot, disk: ByteCount(size), image: try await repositories.images.get(imageID),
             kernel: try await repositories.kernels.get(kernelID))
-        return (manifest, SnapshotArchive.files(hasMemory: hasMemory))
+        return (manifest, SnapshotArchive.files(hasMemory: hasMemory, volumes: snapshot.status.volumes))
     }
 
     /// What a snapshot's file says of it. Errors: ``ErrorCode/invalid`` for another file, ``ErrorCode/corrupt``,
@@ -150,10 +152,15 @@ package struct SnapshotTransfer: Sendable {
         let (folder, written) = try await node.pool.run { cancellation in
             let folder = try kept.stage()
             try requireRoom(forCopyOf: [path], in: folder, "importing a snapshot")
-            try SnapshotArchive.unpack(path, SnapshotArchive.files(hasMemory: hasMemory), into: folder, cancellation)
+            let names = SnapshotArchive.files(hasMemory: hasMemory, volumes: snapshot.status.volumes)
+            try SnapshotArchive.unpack(path, names, into: folder, cancellation)
             return (folder, try FileFacts("\(folder)/\(SnapshotArchive.disk)").allocated)
         }
         try node.faults.reach("import.unpacked")
+        for file in try await snapshots.volumes.adopt(template, from: folder) {
+            try await node.pool.run { try removeFile(file) }
+        }
+        let volumes = try await snapshots.volumes.measured(snapshot.status.volumes, in: template)
         try await layers.withChainsLocked {
             try await disks.adopt(
                 "\(folder)/\(SnapshotArchive.disk)", at: node.layout.snapshotDisk(template),
@@ -170,7 +177,7 @@ package struct SnapshotTransfer: Sendable {
             guard let run = try RunRecord.read("\(folder)/run.json") else {
                 throw CoveyError(.corrupt, "the snapshot file has no run record")
             }
-            let adopted = try run.adopted(content, state: try FileFacts("\(folder)/state").size)
+            let adopted = try run.adopted(content, volumes, state: try FileFacts("\(folder)/state").size)
             // Machines that begin with memory have the size that it is of, whatever they are to be.
             if let excess = settings.excess(of: adopted.spec) {
                 try kept.remove()
@@ -188,6 +195,7 @@ package struct SnapshotTransfer: Sendable {
         let ready = try await repositories.snapshots.updateStatus(snapshot.metadata.id) { status in
             status.state = .ready
             status.disk = ByteCount(written)
+            status.volumes = volumes
             status.memory = record?.size.map { ByteCount($0) }
             status.driver = record?.driver
             status.vmmVersion = record?.vmmVersion
@@ -221,10 +229,15 @@ extension RunRecord {
     /// The record of a run that somebody else vouches for, for machines that are to be `content`: it gives them nothing more.
     /// Errors: ``ErrorCode/corrupt`` where it had volumes that they have not, or a size that no machine has.
     ///
-    /// - Parameter state: Bytes of the memory's file.
-    fileprivate func adopted(_ content: MachineSpec, state: Int64) throws -> RunRecord {
-        let known = Set(content.volumes.compactMap(\.volumeID))
-        let isKnown = { (mount: VolumeMount) in mount.readOnly && mount.volumeID.map { known.contains($0) } == true }
+    /// - Parameters:
+    ///   - copies: The snapshot's volumes, which are the only ones that it may write to.
+    ///   - state: Bytes of the memory's file.
+    fileprivate func adopted(_ content: MachineSpec, _ copies: [SnapshotVolume], state: Int64) throws -> RunRecord {
+        let known = Set(content.volumeIDs + copies.map(\.id))
+        func isKnown(_ mount: VolumeMount) -> Bool {
+            if mount.readOnly { return mount.volumeID.map(content.volumeIDs.contains) == true }
+            return copies.contains { $0.id == mount.volumeID && $0.path == mount.path }
+        }
         let plugged = (shape?.slots ?? []).filter { !$0.isEmpty }
         guard spec.volumes.allSatisfy(isKnown), Set(volumes ?? []).isSubset(of: known),
             Set(plugged).isSubset(of: known.map(\.description))

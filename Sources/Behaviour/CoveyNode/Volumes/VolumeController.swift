@@ -12,7 +12,7 @@ final class VolumeController: Sendable {
     private let node: NodeContext
     private let records: Volumes
     private let operations: Operations
-    private let machines: NodeMachines
+    private let transfer: VolumeTransfer
     private let library: any VolumeLibrary
     private let gate: VolumeGate
     private let progress: ProgressBoard
@@ -20,13 +20,13 @@ final class VolumeController: Sendable {
     private let creations = Mutex<[VolumeID: Task<StoredVolume, any Error>]>([:])
 
     init(
-        _ node: NodeContext, records: Volumes, operations: Operations, machines: NodeMachines,
+        _ node: NodeContext, records: Volumes, operations: Operations, transfer: VolumeTransfer,
         library: any VolumeLibrary, gate: VolumeGate, progress: ProgressBoard
     ) {
         self.node = node
         self.records = records
         self.operations = operations
-        self.machines = machines
+        self.transfer = transfer
         self.library = library
         self.gate = gate
         self.progress = progress
@@ -74,6 +74,7 @@ final class VolumeController: Sendable {
         }
         if volume.spec.deleting { return try await remove(volume) }
         switch volume.status.state {
+        case .building where volume.spec.snapshot != nil: try await settleRestored(volume, changed)
         case .pending, .building:
             try await make(volume)
             changed()
@@ -100,12 +101,8 @@ final class VolumeController: Sendable {
             try await records.updateStatus(id) { $0.state = .building }
             let stored = try await stored(volume)
             try node.faults.reach("volume.made")
-            try await records.updateStatus(id) { status in
-                status.state = .ready
-                status.size = stored.size
-                status.allocated = stored.allocated
-                status.lastError = nil
-            }
+            try await discardUpload(of: volume)
+            try await records.updateStatus(id) { $0.becomeReady(stored) }
             progress.clear("\(id)")
             try await settle(id, upTo: volume.metadata.generation) { $0 == .deleteVolume ? nil : (.succeeded, nil) }
         } catch let fault as FaultInjected {
@@ -120,20 +117,15 @@ final class VolumeController: Sendable {
     /// Makes or copies the files; a wish to take it back ends that.
     private func stored(_ volume: Volume) async throws -> StoredVolume {
         let id = volume.metadata.id
-        let task = Task { [library, gate, progress] in
+        let task = Task { [library] in
+            if let upload = volume.spec.upload { return try await self.install(upload, as: volume) }
             guard let source = volume.spec.source else {
                 return try await library.create(
                     id, size: volume.spec.size, format: volume.spec.format, label: volume.metadata.name)
             }
             // A restored record may predate the end of the copy. A second copy that failed would delete it.
             if let copied = try await ifFound({ try await library.volume(id) }) { return copied }
-            gate.enter(source)
-            defer { gate.leave(source) }
-            if !gate.isSourcePaused(forCopy: volume.metadata.name) { try await self.checkUnused(source) }
-            return try await library.copy(source, to: id) { stage, done, total, unit in
-                progress.report(
-                    "\(id)", OperationStage(name: stage, state: .running, done: done, total: total, unit: unit))
-            }
+            return try await self.copy(source, to: volume)
         }
         creations.withLock { $0[id] = task }
         defer { creations.withLock { _ = $0.removeValue(forKey: id) } }
@@ -144,28 +136,48 @@ final class VolumeController: Sendable {
         }
     }
 
-    /// Whether no machine writes to a volume. Errors: ``ErrorCode/conflict``.
-    private func checkUnused(_ id: VolumeID) async throws {
-        let volume = try await records.get(id)
-        guard !gate.isBusy(id, readOnly: true) else {
-            throw CoveyError(
-                .conflict, "volume \(volume.metadata.name) is in use by covey cp",
-                remedy: "try again when the copy has finished",
-                resource: ResourceReference("volume", volume.metadata.name), retryable: true)
+    private func copy(_ source: VolumeID, to volume: Volume) async throws -> StoredVolume {
+        let id = volume.metadata.id
+        let report: ProgressHandler = { [progress] stage, done, total, unit in
+            progress.report("\(id)", OperationStage(name: stage, state: .running, done: done, total: total, unit: unit))
         }
-        for user in volume.spec.attachments where !user.readOnly {
-            do {
-                let machine = try await machines.get(user.machine)
-                guard !machine.status.phase.holdsNothing || machine.status.mayUse(id) else { continue }
-                throw CoveyError(
-                    .conflict,
-                    "volume \(volume.metadata.name) is in use by vm \(user.name), which is "
-                        + machine.status.phase.rawValue,
-                    remedy: "stop it first: covey vm stop \(user.name)",
-                    resource: ResourceReference("volume", volume.metadata.name))
-            } catch let error as CoveyError where error.code == .notFound {
-                continue
+        if gate.isSourcePaused(forCopy: volume.metadata.name) {
+            gate.enter(source)
+            defer { gate.leave(source) }
+            return try await library.copy(source, to: id, progress: report)
+        }
+        let copied: DiskCopies.Progress = { report("copy", $0, $1, "bytes") }
+        return try await transfer.reader.withContent(of: source, progress: copied) { content in
+            guard content.isCopy else { return try await library.copy(source, to: id, progress: report) }
+            try await library.install(content.path, as: id)
+            return try await library.volume(id)
+        }
+    }
+
+    private func install(_ upload: String, as volume: Volume) async throws -> StoredVolume {
+        let id = volume.metadata.id
+        if try await ifFound({ try await library.volume(id) }) == nil {
+            guard fileExists(transfer.unpacked(upload)) else {
+                throw CoveyError(.failure, "the daemon restarted during the import", remedy: "import the file again")
             }
+            try await library.install(transfer.unpacked(upload), as: id)
+        }
+        return try await library.grow(id, to: volume.spec.size)
+    }
+
+    private func discardUpload(of volume: Volume) async throws {
+        if let upload = volume.spec.upload { try await transfer.discard(upload) }
+    }
+
+    /// ``RestoredVolumes`` fills such a volume. This handles one that is complete already, or whose VM is gone.
+    private func settleRestored(_ volume: Volume, _ changed: @Sendable () -> Void) async throws {
+        let id = volume.metadata.id
+        if let stored = try await ifFound({ try await library.volume(id) }) {
+            try await records.updateStatus(id) { $0.becomeReady(stored) }
+            changed()
+            loop.enqueue(id)
+        } else if volume.spec.attachments.isEmpty {
+            try await remove(volume)
         }
     }
 
@@ -177,6 +189,7 @@ final class VolumeController: Sendable {
             kind == .createVolume && error.code != .cancelled ? (.failed, error) : (.cancelled, nil)
         }
         try await library.remove(id)
+        try await discardUpload(of: volume)
         try await records.remove(id)
     }
 
@@ -203,6 +216,7 @@ final class VolumeController: Sendable {
     private func remove(_ volume: Volume) async throws {
         let id = volume.metadata.id
         try await library.remove(id)
+        try await discardUpload(of: volume)
         try node.faults.reach("volume.removed")
         try await records.remove(id)
         try await settle(id, upTo: volume.metadata.generation) {
@@ -231,5 +245,14 @@ final class VolumeController: Sendable {
                 // It is final already, or was pruned.
             }
         }
+    }
+}
+
+extension VolumeStatus {
+    mutating func becomeReady(_ stored: StoredVolume) {
+        state = .ready
+        size = stored.size
+        allocated = stored.allocated
+        lastError = nil
     }
 }

@@ -52,5 +52,14 @@ package final class VolumeGate: Sendable {
         written.withLock { $0.contains(id) } || !readOnly && isCopied(id)
     }
 
+    /// Errors: ``ErrorCode/conflict`` while a copy guest writes to the volume.
+    func requireReadable(_ volume: Volume) throws(CoveyError) {
+        guard isBusy(volume.metadata.id, readOnly: true) else { return }
+        throw CoveyError(
+            .conflict, "volume \(volume.metadata.name) is in use by covey cp",
+            remedy: "try again when the copy has finished",
+            resource: ResourceReference("volume", volume.metadata.name), retryable: true)
+    }
+
     private func isCopied(_ id: VolumeID) -> Bool { copied.withLock { $0[id] != nil } }
 }

@@ -28,6 +28,7 @@ package struct Pools: ResourceRepository {
             if there[1] != nil { throw table.nameTaken(name) }
             let snapshot = try await ResourceTable<Snapshot>(core: core).load(spec.snapshot)
             try snapshot.resource.checkUsable()
+            try snapshot.resource.requireNoVolumes(for: "a pool")
             let pool = Pool(
                 metadata: Metadata(id: id, name: name, tenant: text, labels: labels, createdAt: core.now()),
                 spec: spec, status: PoolStatus(node: snapshot.status.node))

@@ -33,6 +33,9 @@ package struct Snapshots: ResourceRepository {
             }
             let source = loaded.resource
             try source.checkSnapshot(drivers: drivers)
+            if !source.spec.writableVolumes.isEmpty || source.status.phase == .paused {
+                try await Nodes(core: core).require(.volumeSnapshots)
+            }
             _ = try source.boundNode()
             let chosen = try await freeName(name, of: source.metadata.name, tenant)
             // A copy of a running machine has begun with what is no snapshot.
@@ -45,7 +48,7 @@ package struct Snapshots: ResourceRepository {
                 spec: SnapshotSpec(
                     machine: MachineSource(machine: id, name: source.metadata.name),
                     content: MachineSpec.fork(of: source, request), parent: parent,
-                    wantsMemory: source.status.phase == .running || source.status.phase.isBeginning
+                    wantsMemory: [.running, .paused].contains(source.status.phase) || source.status.phase.isBeginning
                         || source.status.suspended != nil),
                 status: SnapshotStatus(node: source.status.node))
             loaded.record.spec.fork = request
@@ -93,10 +96,11 @@ package struct Snapshots: ResourceRepository {
 
     /// Puts a machine that stands still back to a snapshot of it, from which it goes on, in one transaction.
     ///
+    /// - Parameter overwritesVolumes: Whether the caller accepts that the snapshot's volumes are reverted too.
     /// - Throws: ``ErrorCode/notFound`` where the machine is gone; ``ErrorCode/conflict`` where it does not stand still, or
     ///   the snapshot cannot be used.
     package func restore(
-        _ id: SnapshotID, cold: Bool = false, requestID: String
+        _ id: SnapshotID, cold: Bool = false, overwritesVolumes: Bool = false, requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation) {
         try Request.check(requestID)
         let kind = OperationKind.startMachine
@@ -125,6 +129,15 @@ package struct Snapshots: ResourceRepository {
             }
             try loaded.resource.checkRestorable()
             try loaded.resource.checkVolumes(of: snapshot.resource, cold: cold)
+            _ = try await Volumes(core).revertible(to: snapshot.resource, of: loaded.resource)
+            guard overwritesVolumes || snapshot.status.volumes.isEmpty else {
+                throw CoveyError(
+                    .conflict,
+                    "a revert to snapshot \(snapshot.record.name) overwrites \(snapshot.resource.overwrittenDisks)",
+                    remedy:
+                        "confirm that with --force (overwrite_volumes in the API), or restore to a new VM with --as",
+                    resource: ResourceReference("snapshot", snapshot.record.name))
+            }
             loaded.record.spec.origin = MachineOrigin(
                 machine: source.machine, name: source.name, template: id.template)
             loaded.record.spec.wantStart(cold: cold)

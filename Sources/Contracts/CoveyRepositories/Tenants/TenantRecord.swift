@@ -76,7 +76,8 @@ struct ChargedKey: Sendable {
         case (.snapshot, false):
             // A pending snapshot with a size is an import or a replica.
             let status = try Snapshot.statusFormat.decode(value)
-            return stored([status.memory, status.disk], isRefusable: status.state == .pending)
+            let volumes: [ByteCount?] = status.volumes.map(\.allocated)
+            return stored([status.memory, status.disk] + volumes, isRefusable: status.state == .pending)
         case (.operation, _), (.backupStore, _): return Charge()
         }
     }

@@ -30,17 +30,3 @@ extension Tenants {
         if let refusal = check.refusalWhenEmpty { throw refusal }
     }
 }
-
-extension Tenants {
-    /// Whether a VM and new volumes fit into what is left of a quota now. Errors: ``ErrorCode/exhausted``.
-    package func checkRoom(for machine: MachineSpec, volumes: [ByteCount], in tenant: Tenant) async throws {
-        let limits = try await quota(of: "\(tenant)")
-        guard !limits.values.isEmpty else { return }
-        var check = QuotaCheck("\(tenant)", quota: limits)
-        check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(machine))
-        for size in volumes {
-            check.note(from: ChargedKey.Charge(), to: ChargedKey.Charge(amounts: [.volumes: 1, .disk: size.bytes]))
-        }
-        if let refusal = check.refusal(usage: try await core.store.recount("\(tenant)"), onNode: 0) { throw refusal }
-    }
-}

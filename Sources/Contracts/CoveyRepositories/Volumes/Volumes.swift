@@ -24,6 +24,13 @@ package struct Volumes: ResourceRepository {
         return (made.resource, made.operation)
     }
 
+    /// Errors: ``ErrorCode/conflict`` if a name is taken, ``ErrorCode/invalid`` if no volume can have it.
+    package func checkFree(_ tenant: Tenant, _ name: String) async throws {
+        try Names.check(name, kind: "volume")
+        let key = KeySpace.name(Volume.kind, tenant.description, name)
+        if try await core.store.get(key) != nil { throw table.nameTaken(name) }
+    }
+
     /// Changes what was seen. `change` has to be idempotent and may be called several times.
     @discardableResult
     package func updateStatus(

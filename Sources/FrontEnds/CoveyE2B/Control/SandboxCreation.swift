@@ -43,6 +43,7 @@ struct SandboxCreation {
         }
         if let snapshot = try await readable({ try await client.snapshots.get(name) }) {
             try body.refuse("cpuCount", "memoryMB", because: fixed)
+            try snapshot.requireNoVolumes(for: "a sandbox")
             return try await client.snapshots.restore(
                 name, as: id, cold: snapshot.metadata.labels[SnapshotRoutes.coldLabel] != nil, claim, requestID: id)
         }

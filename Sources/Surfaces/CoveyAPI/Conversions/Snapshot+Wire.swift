@@ -17,6 +17,7 @@ extension Covey_V1_Snapshot {
         if let time = model.status.stoodStillMilliseconds { status.stoodStillMilliseconds = time }
         if let memory = model.status.memory { status.memoryBytes = memory.bytes }
         if let disk = model.status.disk { status.diskBytes = disk.bytes }
+        status.volumes = model.status.volumes.map { Covey_V1_SnapshotVolume($0) }
         status.driver = model.status.driver.wire
         if let version = model.status.vmmVersion { status.vmmVersion = version }
         status.accelerator = model.status.accelerator.wire
@@ -39,11 +40,35 @@ extension Snapshot {
         if seen.hasStoodStillMilliseconds { status.stoodStillMilliseconds = seen.stoodStillMilliseconds }
         if seen.hasMemoryBytes { status.memory = ByteCount(seen.memoryBytes) }
         if seen.hasDiskBytes { status.disk = ByteCount(seen.diskBytes) }
+        status.volumes = try seen.volumes.converted { volume throws(CoveyError) in try SnapshotVolume(volume) }
         status.driver = try DriverName.optional(seen.driver, "status.driver")
         if seen.hasVmmVersion { status.vmmVersion = seen.vmmVersion }
         status.accelerator = try Accelerator.optional(seen.accelerator, "status.accelerator")
         if seen.hasLastError { status.lastError = try CoveyError(seen.lastError) }
         self.init(metadata: try Metadata(message.metadata), spec: spec, status: status)
+    }
+}
+
+extension Covey_V1_SnapshotVolume {
+    /// The message of a snapshot's volume.
+    package init(_ model: SnapshotVolume) {
+        self.init()
+        id = model.id.description
+        name = model.name
+        path = model.path
+        format = model.format.wire
+        sizeBytes = model.size.bytes
+        allocatedBytes = model.allocated.bytes
+    }
+}
+
+extension SnapshotVolume {
+    /// The value of a message. Errors: ``ErrorCode/invalid``.
+    package init(_ message: Covey_V1_SnapshotVolume) throws(CoveyError) {
+        self.init(
+            id: try VolumeID(wire: message.id, "status.volumes.id"), name: message.name, path: message.path,
+            format: try VolumeFormat(wire: message.format, "status.volumes.format"),
+            size: ByteCount(message.sizeBytes), allocated: ByteCount(message.allocatedBytes))
     }
 }
 

@@ -8,6 +8,8 @@ extension Covey_V1_Volume {
         spec.sizeBytes = model.spec.size.bytes
         spec.format = model.spec.format.wire
         if let source = model.spec.source { spec.source = source.description }
+        if let snapshot = model.spec.snapshot { spec.snapshot = snapshot.description }
+        if let upload = model.spec.upload { spec.upload = upload }
         spec.attachments = model.spec.attachments.map { Covey_V1_VolumeAttachment($0) }
         spec.deleting = model.spec.deleting
         status.state = model.status.state.wire
@@ -25,6 +27,8 @@ extension Volume {
             size: ByteCount(message.spec.sizeBytes),
             format: try VolumeFormat(wire: message.spec.format, "spec.format"))
         if message.spec.hasSource { spec.source = try VolumeID(wire: message.spec.source, "spec.source") }
+        if message.spec.hasSnapshot { spec.snapshot = try SnapshotID(wire: message.spec.snapshot, "spec.snapshot") }
+        if message.spec.hasUpload { spec.upload = message.spec.upload }
         spec.attachments = try message.spec.attachments.converted { attachment throws(CoveyError) in
             try VolumeAttachment(attachment)
         }

@@ -180,7 +180,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+        /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_CreateSnapshotRequest` messages.
@@ -351,7 +351,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+        /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -520,7 +520,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+        /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_CreateSnapshotRequest` message.
@@ -1033,7 +1033,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+        /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -1257,7 +1257,7 @@ extension Covey_V1_Snapshots {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+        /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -1564,7 +1564,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+    /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_CreateSnapshotRequest` message.
@@ -1825,7 +1825,7 @@ extension Covey_V1_Snapshots.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Snapshots a VM's disk and, if it is running, its memory. A running VM pauses briefly.
+    /// > Snapshots a VM's disk, its writable volumes and, unless it is stopped, its memory. A running VM is paused meanwhile.
     ///
     /// - Parameters:
     ///   - message: request message to send.

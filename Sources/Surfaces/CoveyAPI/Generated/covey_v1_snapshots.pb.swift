@@ -205,11 +205,42 @@ package nonisolated struct Covey_V1_SnapshotStatus: @unchecked Sendable {
   /// Clears the value of `lastError`. Subsequent reads from it will return its default value.
   package mutating func clearLastError() {_uniqueStorage()._lastError = nil}
 
+  /// The copies of the VM's writable volumes.
+  package var volumes: [Covey_V1_SnapshotVolume] {
+    get {_storage._volumes}
+    set {_uniqueStorage()._volumes = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A snapshot's copy of a volume. It is deleted with the snapshot.
+package nonisolated struct Covey_V1_SnapshotVolume: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The ID of the volume that was copied, which may have been deleted.
+  package var id: String = String()
+
+  package var name: String = String()
+
+  /// Where the VM had it.
+  package var path: String = String()
+
+  package var format: Covey_V1_VolumeFormat = .unspecified
+
+  package var sizeBytes: Int64 = 0
+
+  package var allocatedBytes: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Covey_V1_SnapshotMutation: @unchecked Sendable {
@@ -394,6 +425,9 @@ package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
   package var onExpiry: Covey_V1_ExpiryAction = .unspecified
 
   package var isolated: Bool = false
+
+  /// Confirms that a revert overwrites the snapshot's volumes. Without it, a revert to a snapshot with volumes is refused.
+  package var overwriteVolumes: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -705,7 +739,7 @@ nonisolated extension Covey_V1_SnapshotSpec: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SnapshotStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}node\0\u{3}taken_at\0\u{3}stood_still_milliseconds\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{3}vmm_version\0\u{1}accelerator\0\u{3}last_error\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}node\0\u{3}taken_at\0\u{3}stood_still_milliseconds\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{3}vmm_version\0\u{1}accelerator\0\u{3}last_error\0\u{1}volumes\0")
 
   fileprivate class _StorageClass {
     var _state: Covey_V1_ArtifactState = .unspecified
@@ -718,6 +752,7 @@ nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProto
     var _vmmVersion: String? = nil
     var _accelerator: Covey_V1_Accelerator = .unspecified
     var _lastError: Covey_V1_Error? = nil
+    var _volumes: [Covey_V1_SnapshotVolume] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -738,6 +773,7 @@ nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProto
       _vmmVersion = source._vmmVersion
       _accelerator = source._accelerator
       _lastError = source._lastError
+      _volumes = source._volumes
     }
   }
 
@@ -766,6 +802,7 @@ nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProto
         case 8: try { try decoder.decodeSingularStringField(value: &_storage._vmmVersion) }()
         case 9: try { try decoder.decodeSingularEnumField(value: &_storage._accelerator) }()
         case 10: try { try decoder.decodeSingularMessageField(value: &_storage._lastError) }()
+        case 11: try { try decoder.decodeRepeatedMessageField(value: &_storage._volumes) }()
         default: break
         }
       }
@@ -808,6 +845,9 @@ nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProto
       try { if let v = _storage._lastError {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 10)
       } }()
+      if !_storage._volumes.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._volumes, fieldNumber: 11)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -827,10 +867,66 @@ nonisolated extension Covey_V1_SnapshotStatus: SwiftProtobuf.Message, SwiftProto
         if _storage._vmmVersion != rhs_storage._vmmVersion {return false}
         if _storage._accelerator != rhs_storage._accelerator {return false}
         if _storage._lastError != rhs_storage._lastError {return false}
+        if _storage._volumes != rhs_storage._volumes {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_SnapshotVolume: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SnapshotVolume"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}path\0\u{1}format\0\u{3}size_bytes\0\u{3}allocated_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.path) }()
+      case 4: try { try decoder.decodeSingularEnumField(value: &self.format) }()
+      case 5: try { try decoder.decodeSingularInt64Field(value: &self.sizeBytes) }()
+      case 6: try { try decoder.decodeSingularInt64Field(value: &self.allocatedBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.path.isEmpty {
+      try visitor.visitSingularStringField(value: self.path, fieldNumber: 3)
+    }
+    if self.format != .unspecified {
+      try visitor.visitSingularEnumField(value: self.format, fieldNumber: 4)
+    }
+    if self.sizeBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.sizeBytes, fieldNumber: 5)
+    }
+    if self.allocatedBytes != 0 {
+      try visitor.visitSingularInt64Field(value: self.allocatedBytes, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_SnapshotVolume, rhs: Covey_V1_SnapshotVolume) -> Bool {
+    if lhs.id != rhs.id {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.path != rhs.path {return false}
+    if lhs.format != rhs.format {return false}
+    if lhs.sizeBytes != rhs.sizeBytes {return false}
+    if lhs.allocatedBytes != rhs.allocatedBytes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1131,7 +1227,7 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1151,6 +1247,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
       case 10: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
       case 11: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
       case 12: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
+      case 13: try { try decoder.decodeSingularBoolField(value: &self.overwriteVolumes) }()
       default: break
       }
     }
@@ -1197,6 +1294,9 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if self.isolated != false {
       try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 12)
     }
+    if self.overwriteVolumes != false {
+      try visitor.visitSingularBoolField(value: self.overwriteVolumes, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1213,6 +1313,7 @@ nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, Sw
     if lhs.annotations != rhs.annotations {return false}
     if lhs.onExpiry != rhs.onExpiry {return false}
     if lhs.isolated != rhs.isolated {return false}
+    if lhs.overwriteVolumes != rhs.overwriteVolumes {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -126,6 +126,32 @@ package enum Covey_V1_Volumes: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Export" metadata.
+        package enum Export: Sendable {
+            /// Request type for "Export".
+            package typealias Input = Covey_V1_ExportVolumeRequest
+            /// Response type for "Export".
+            package typealias Output = Covey_V1_ExportVolumeResponse
+            /// Descriptor for "Export".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Volumes"),
+                method: "Export",
+                type: .serverStreaming
+            )
+        }
+        /// Namespace for "ImportVolume" metadata.
+        package enum ImportVolume: Sendable {
+            /// Request type for "ImportVolume".
+            package typealias Input = Covey_V1_ImportVolumeRequest
+            /// Response type for "ImportVolume".
+            package typealias Output = Covey_V1_VolumeMutation
+            /// Descriptor for "ImportVolume".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.Volumes"),
+                method: "ImportVolume",
+                type: .clientStreaming
+            )
+        }
         /// Descriptors for all methods in the "covey.v1.Volumes" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Create.descriptor,
@@ -135,7 +161,9 @@ package enum Covey_V1_Volumes: Sendable {
             Resize.descriptor,
             Snapshot.descriptor,
             Attach.descriptor,
-            Detach.descriptor
+            Detach.descriptor,
+            Export.descriptor,
+            ImportVolume.descriptor
         ]
     }
 }
@@ -256,7 +284,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+        /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
         ///
         /// - Parameters:
         ///   - request: A streaming request of `Covey_V1_SnapshotVolumeRequest` messages.
@@ -305,6 +333,42 @@ extension Covey_V1_Volumes {
             request: GRPCCore.StreamingServerRequest<Covey_V1_DetachVolumeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeAttachmentResponse>
+
+        /// Handle the "Export" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ExportVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ExportVolumeResponse` messages.
+        func export(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ExportVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ExportVolumeResponse>
+
+        /// Handle the "ImportVolume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume from an exported file or a raw disk image.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ImportVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_VolumeMutation` messages.
+        func importVolume(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ImportVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation>
     }
 
     /// Service protocol for the "covey.v1.Volumes" service.
@@ -409,7 +473,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+        /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -458,6 +522,42 @@ extension Covey_V1_Volumes {
             request: GRPCCore.ServerRequest<Covey_V1_DetachVolumeRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeAttachmentResponse>
+
+        /// Handle the "Export" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExportVolumeRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ExportVolumeResponse` messages.
+        func export(
+            request: GRPCCore.ServerRequest<Covey_V1_ExportVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ExportVolumeResponse>
+
+        /// Handle the "ImportVolume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume from an exported file or a raw disk image.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ImportVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_VolumeMutation` message.
+        func importVolume(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ImportVolumeRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation>
     }
 
     /// Simple service protocol for the "covey.v1.Volumes" service.
@@ -560,7 +660,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+        /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
         ///
         /// - Parameters:
         ///   - request: A `Covey_V1_SnapshotVolumeRequest` message.
@@ -609,6 +709,43 @@ extension Covey_V1_Volumes {
             request: Covey_V1_DetachVolumeRequest,
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_VolumeAttachmentResponse
+
+        /// Handle the "Export" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ExportVolumeRequest` message.
+        ///   - response: A response stream of `Covey_V1_ExportVolumeResponse` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        func export(
+            request: Covey_V1_ExportVolumeRequest,
+            response: GRPCCore.RPCWriter<Covey_V1_ExportVolumeResponse>,
+            context: GRPCCore.ServerContext
+        ) async throws
+
+        /// Handle the "ImportVolume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume from an exported file or a raw disk image.
+        ///
+        /// - Parameters:
+        ///   - request: A stream of `Covey_V1_ImportVolumeRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_VolumeMutation` to respond with.
+        func importVolume(
+            request: GRPCCore.RPCAsyncSequence<Covey_V1_ImportVolumeRequest, any Swift.Error>,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_VolumeMutation
     }
 }
 
@@ -704,6 +841,28 @@ extension Covey_V1_Volumes.StreamingServiceProtocol {
                 )
             }
         )
+        router.registerHandler(
+            forMethod: Covey_V1_Volumes.Method.Export.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ExportVolumeRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ExportVolumeResponse>(),
+            handler: { request, context in
+                try await self.export(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_V1_Volumes.Method.ImportVolume.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ImportVolumeRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_VolumeMutation>(),
+            handler: { request, context in
+                try await self.importVolume(
+                    request: request,
+                    context: context
+                )
+            }
+        )
     }
 }
 
@@ -793,6 +952,28 @@ extension Covey_V1_Volumes.ServiceProtocol {
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeAttachmentResponse> {
         let response = try await self.detach(
             request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func export(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ExportVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ExportVolumeResponse> {
+        let response = try await self.export(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return response
+    }
+
+    package func importVolume(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ImportVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_VolumeMutation> {
+        let response = try await self.importVolume(
+            request: request,
             context: context
         )
         return GRPCCore.StreamingServerResponse(single: response)
@@ -900,6 +1081,36 @@ extension Covey_V1_Volumes.SimpleServiceProtocol {
         return GRPCCore.ServerResponse<Covey_V1_VolumeAttachmentResponse>(
             message: try await self.detach(
                 request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func export(
+        request: GRPCCore.ServerRequest<Covey_V1_ExportVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ExportVolumeResponse> {
+        return GRPCCore.StreamingServerResponse<Covey_V1_ExportVolumeResponse>(
+            metadata: [:],
+            producer: { writer in
+                try await self.export(
+                    request: request.message,
+                    response: writer,
+                    context: context
+                )
+                return [:]
+            }
+        )
+    }
+
+    package func importVolume(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ImportVolumeRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_VolumeMutation> {
+        return GRPCCore.ServerResponse<Covey_V1_VolumeMutation>(
+            message: try await self.importVolume(
+                request: request.messages,
                 context: context
             ),
             metadata: [:]
@@ -1035,7 +1246,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+        /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1098,6 +1309,52 @@ extension Covey_V1_Volumes {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VolumeAttachmentResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeAttachmentResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Export" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExportVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ExportVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ExportVolumeResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func export<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ExportVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ExportVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ExportVolumeResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ExportVolumeResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ImportVolume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume from an exported file or a raw disk image.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_V1_ImportVolumeRequest` messages.
+        ///   - serializer: A serializer for `Covey_V1_ImportVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_VolumeMutation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func importVolume<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_V1_ImportVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ImportVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VolumeMutation>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -1291,7 +1548,7 @@ extension Covey_V1_Volumes {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+        /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1382,6 +1639,72 @@ extension Covey_V1_Volumes {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_Volumes.Method.Detach.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Export" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ExportVolumeRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ExportVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ExportVolumeResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func export<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ExportVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ExportVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ExportVolumeResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ExportVolumeResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Covey_V1_Volumes.Method.Export.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ImportVolume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Creates a volume from an exported file or a raw disk image.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request producing `Covey_V1_ImportVolumeRequest` messages.
+        ///   - serializer: A serializer for `Covey_V1_ImportVolumeRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_VolumeMutation` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func importVolume<Result>(
+            request: GRPCCore.StreamingClientRequest<Covey_V1_ImportVolumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ImportVolumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_VolumeMutation>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.clientStreaming(
+                request: request,
+                descriptor: Covey_V1_Volumes.Method.ImportVolume.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1543,7 +1866,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+    /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Covey_V1_SnapshotVolumeRequest` message.
@@ -1621,6 +1944,62 @@ extension Covey_V1_Volumes.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_DetachVolumeRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VolumeAttachmentResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Export" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ExportVolumeRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func export<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ExportVolumeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ExportVolumeResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.export(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ExportVolumeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ExportVolumeResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ImportVolume" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a volume from an exported file or a raw disk image.
+    ///
+    /// - Parameters:
+    ///   - request: A streaming request producing `Covey_V1_ImportVolumeRequest` messages.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func importVolume<Result>(
+        request: GRPCCore.StreamingClientRequest<Covey_V1_ImportVolumeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.importVolume(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ImportVolumeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_VolumeMutation>(),
             options: options,
             onResponse: handleResponse
         )
@@ -1799,7 +2178,7 @@ extension Covey_V1_Volumes.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Copies a volume to a new one. Fails with a conflict while a running VM can write to it.
+    /// > Copies a volume to a new one. A VM that writes to it is flushed first, and keeps running.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1888,6 +2267,71 @@ extension Covey_V1_Volumes.ClientProtocol {
             metadata: metadata
         )
         return try await self.detach(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Export" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Streams a volume as one file, without its holes. A VM that writes to it is flushed first, and keeps running.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func export<Result>(
+        _ message: Covey_V1_ExportVolumeRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Covey_V1_ExportVolumeResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ExportVolumeRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.export(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ImportVolume" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Creates a volume from an exported file or a raw disk image.
+    ///
+    /// - Parameters:
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - producer: A closure producing request messages to send to the server. Returning
+    ///       from the closure closes the request stream.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func importVolume<Result>(
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        requestProducer producer: @Sendable @escaping (GRPCCore.RPCWriter<Covey_V1_ImportVolumeRequest>) async throws -> Void,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_VolumeMutation>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.StreamingClientRequest<Covey_V1_ImportVolumeRequest>(
+            metadata: metadata,
+            producer: producer
+        )
+        return try await self.importVolume(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -60,15 +60,17 @@ package struct SnapshotClient: ServiceClient {
     /// - Parameters:
     ///   - newName: The new machine's name; nil is the snapshot's own machine, which has to be stopped.
     ///   - cold: Whether it boots from the disk, without the memory.
+    ///   - overwritesVolumes: Confirms a revert to a snapshot that has volumes.
     package func restore(
         _ name: String, as newName: String? = nil, cold: Bool = false, _ claim: PoolClaim = PoolClaim(),
-        requestID: String = CoveyClient.requestID()
+        overwritesVolumes: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_RestoreSnapshotRequest()
         message.tenant = tenant
         message.requestID = requestID
         message.name = name
         (message.cold, message.claim) = (cold, .init(claim))
+        message.overwriteVolumes = overwritesVolumes
         if let newName { message.newName = newName }
         return try await client.repeatable { [request = message] in
             let answer = try await rpc.restore(request, options: options)

@@ -1,5 +1,7 @@
 internal import CoveyAPI
 package import CoveyModel
+internal import FoundationEssentials
+internal import GRPCCore
 internal import SwiftProtobuf
 
 extension CoveyClient { package var volumes: VolumeClient { VolumeClient(client: self) } }
@@ -105,6 +107,51 @@ package struct VolumeClient: ServiceClient {
         return try await client.repeatable {
             let answer = try await rpc.detach(request, options: options)
             return (try Volume(answer.volume), try VirtualMachine(answer.virtualMachine))
+        }
+    }
+
+    /// A volume as one file, piece by piece.
+    package func export(_ name: String, output: @escaping @Sendable ([UInt8]) async throws -> Void) async throws {
+        var message = Covey_V1_ExportVolumeRequest()
+        message.tenant = tenant
+        message.name = name
+        try await client.once { [request = message] in
+            try await rpc.export(request, options: streamOptions) { response in
+                for try await part in response.messages { try await output([UInt8](part.data)) }
+            }
+        }
+    }
+
+    /// Asks for a volume with the content of a file.
+    ///
+    /// - Parameters:
+    ///   - name: Nil is the name in an exported file.
+    ///   - isImage: Whether the file is a raw disk image instead of an exported volume.
+    ///   - pieces: Waits for the next piece; nil at the end.
+    package func importVolume(
+        as name: String? = nil, isImage: Bool = false, labels: [String: String] = [:], on node: String? = nil,
+        requestID: String = CoveyClient.requestID(), pieces: @escaping @Sendable () async throws -> FilePiece?
+    ) async throws -> Mutation<Volume> {
+        var header = Covey_V1_ImportVolumeHeader()
+        header.tenant = tenant
+        header.requestID = requestID
+        header.labels = labels
+        header.image = isImage
+        if let name { header.name = name }
+        if let node { header.node = node }
+        let first = Covey_V1_ImportVolumeRequest.with { $0.header = header }
+        // A stream cannot be sent twice, so this call is not repeated.
+        return try await client.once {
+            let answer = try await rpc.importVolume(options: streamOptions) { writer in
+                try await writer.write(first)
+                while let piece = try await pieces() {
+                    switch piece {
+                    case .bytes(let bytes): try await writer.write(.with { $0.data = Data(bytes) })
+                    case .zeros(let count): try await writer.write(.with { $0.zeros = count })
+                    }
+                }
+            }
+            return try mutation(answer)
         }
     }
 

@@ -53,6 +53,23 @@ extension ServiceContext {
         }
     }
 
+    /// Checks a call that copies or overwrites volumes as part of a snapshot.
+    func checkUse(
+        ofVolumes ids: [VolumeID], _ verbs: [Permission.Verb], writes: Bool = false, in tenant: Tenant
+    ) async throws {
+        guard !ids.isEmpty else { return }
+        for verb in verbs {
+            try Caller.acting.require(Permission(.volume, verb), in: tenant, for: "a snapshot with volumes")
+        }
+        guard isUseRestricted(in: tenant) else { return }
+        for id in ids {
+            guard let volume = try await ifFound({ try await repositories.volumes.get(id) }),
+                volume.metadata.tenant == tenant.description
+            else { continue }
+            try await checkUse(of: volume, writes: writes, in: tenant)
+        }
+    }
+
     /// Writing a volume changes the input of the VMs and tasks that mount it, and reading it reads their output.
     func checkUse(of volume: Volume, writes: Bool, in tenant: Tenant) async throws {
         guard isUseRestricted(in: tenant) else { return }

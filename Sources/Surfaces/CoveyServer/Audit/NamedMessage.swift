@@ -24,6 +24,7 @@ extension Covey_V1_DialRequest: NamedMessage { var name: String { start.name } }
 extension Covey_V1_ExecRequest: NamedMessage { var name: String { start.name } }
 extension Covey_V1_ImportKernelRequest: NamedMessage { var name: String { header.name } }
 extension Covey_V1_ImportSnapshotRequest: NamedMessage { var name: String { header.name } }
+extension Covey_V1_ImportVolumeRequest: NamedMessage { var name: String { header.name } }
 extension Covey_V1_OpenShellRequest: NamedMessage { var name: String { start.name } }
 extension Covey_V1_PurgeLeakRequest: NamedMessage { var name: String { id } }
 extension Covey_V1_RecoverLeakRequest: NamedMessage { var name: String { id } }

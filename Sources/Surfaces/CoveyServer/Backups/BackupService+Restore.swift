@@ -28,7 +28,11 @@ extension BackupService {
             if !restore.manifest.machine.spec.shares.isEmpty {
                 plan.machine.note("it is left stopped, since it lacks a shared directory")
             } else if !request.noStart {
-                result.operation = Covey_V1_Operation(try await restore.start(machine))
+                do { result.operation = Covey_V1_Operation(try await restore.start(machine)) } catch let error
+                    as CoveyError
+                {
+                    throw error.with(context: "vm \(machine.metadata.name) is restored, but did not start")
+                }
             }
             result.notes = plan.machine.notes
             return result

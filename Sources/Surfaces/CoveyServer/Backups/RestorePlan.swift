@@ -113,7 +113,7 @@ extension BackupRestore {
             _ = try context.validation.volumeSize(volume.size)
         }
         let spec = try context.validation.spec(unpublished.request)
-        try await context.repositories.tenants.checkRoom(for: spec, volumes: plan.volumes.map(\.size), in: tenant)
+        try await context.repositories.tenants.volumeAllowance(of: tenant).check(plan.volumes.map(\.size), of: spec)
     }
 
     private func planKernel(_ plan: inout RestorePlan) async throws {

@@ -84,6 +84,11 @@ extension Covey_V1_ImportSnapshotRequest: CallScope {
     package var scopeRequestID: String? { header.requestID }
 }
 
+extension Covey_V1_ImportVolumeRequest: CallScope {
+    package var scopeTenant: String? { header.tenant }
+    package var scopeRequestID: String? { header.requestID }
+}
+
 extension Covey_V1_WriteFileRequest: CallScope {
     package var scopeTenant: String? { start.tenant }
 }

@@ -207,3 +207,5 @@ extension Covey_V1_AttachVolumeRequest: MutationMessage {}
 extension Covey_V1_AttachVolumeRequest: NamedMessage {}
 extension Covey_V1_DetachVolumeRequest: MutationMessage {}
 extension Covey_V1_DetachVolumeRequest: NamedMessage {}
+extension Covey_V1_ExportVolumeRequest: TenantMessage {}
+extension Covey_V1_ExportVolumeRequest: NamedMessage {}

@@ -134,6 +134,8 @@ package enum SpoolPart: String, Hashable, Sendable, CaseIterable {
     case image
     /// All of a snapshot.
     case snapshot
+    /// An exported volume, or a raw disk image.
+    case volume
     /// The .deb, bzImage or ELF.
     case kernel
     /// A tar archive with the module tree.
@@ -275,6 +277,17 @@ package protocol NodeGateway: Sendable {
     func importSnapshot(
         on node: NodeID, _ snapshot: Snapshot, from spool: SpoolToken
     ) async throws -> (snapshot: Snapshot, obstacle: CoveyError?)
+
+    /// A volume as one file, as of one instant; `output` is awaited.
+    func exportVolume(
+        on node: NodeID, _ volume: Volume, output: @escaping @Sendable ([UInt8]) async throws -> Void
+    ) async throws
+
+    /// Verifies a spooled ``SpoolPart/volume``, after which a volume can name the spool as its ``VolumeSpec/upload``.
+    /// Errors: ``ErrorCode/invalid`` for another file, ``ErrorCode/corrupt``, ``ErrorCode/exhausted`` on a full disk.
+    func unpackVolume(
+        on node: NodeID, in spool: SpoolToken, isImage: Bool
+    ) async throws -> (manifest: VolumeManifest, size: ByteCount)
 
     /// A node's access to backup stores.
     func backups(on node: NodeID) async throws -> any BackupGateway

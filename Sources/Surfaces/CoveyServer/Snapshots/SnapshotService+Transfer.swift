@@ -14,6 +14,8 @@ extension SnapshotService {
         context call: ServerContext
     ) async throws {
         let snapshot = try await snapshot(request.tenant, request.name)
+        try await context.checkUse(
+            ofVolumes: snapshot.status.volumes.map(\.id), [.use], in: try Tenant(snapshot.metadata.tenant))
         let toSkip = Mutex(Int(clamping: request.offset))
         try await context.gateway.exportSnapshot(on: snapshot.status.node ?? context.settings.node, snapshot) { bytes in
             let rest = toSkip.withLock { count in
@@ -85,6 +87,7 @@ extension SnapshotService {
         try context.validation.check(labels: snapshot.metadata.labels)
         snapshot.spec.content.fitRootDisk(to: manifest.disk)
         try context.validation.check(snapshot.spec.content)
+        try await checkVolumes(of: snapshot)
         let image = try await image(of: manifest, tenant, requestID: requestID)
         let kernel = try await kernel(of: manifest, tenant)
         snapshot.spec.content.image = image.metadata.name
@@ -100,6 +103,23 @@ extension SnapshotService {
                 resource: ResourceReference("volume", mount.volume))
         }
         return snapshot
+    }
+
+    /// The volumes that a file describes must be ones that a VM could have.
+    private func checkVolumes(of snapshot: Snapshot) async throws {
+        let copies = snapshot.status.volumes
+        guard !copies.isEmpty else { return }
+        try await context.repositories.nodes.require(.volumeSnapshots)
+        let mounts = copies.map { VolumeMount(volume: $0.name, volumeID: $0.id, path: $0.path) }
+        try context.validation.check(volumes: snapshot.spec.content.volumes + mounts, scratch: nil)
+        for copy in copies {
+            try Names.check(copy.name, kind: "volume")
+            try context.validation.check(path: copy.path, of: "volume \(copy.name)", isDevice: copy.format == .raw)
+            // A file system may allocate a little more than a file's size.
+            guard try context.validation.volumeSize(copy.size) == copy.size,
+                (0...2 * copy.size.bytes).contains(copy.allocated.bytes), copies.count(where: { $0.id == copy.id }) == 1
+            else { throw CoveyError(.corrupt, "the snapshot file has an invalid description of volume \(copy.name)") }
+        }
     }
 
     /// The machine that a file says it is of, where that is the tenant's; else one that never was: nobody puts another

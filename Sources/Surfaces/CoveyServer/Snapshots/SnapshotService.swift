@@ -32,11 +32,12 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
     ) async throws -> Covey_V1_SnapshotMutation {
         try context.validation.check(labels: request.labels)
         let machine = try await context.machine(request.tenant, request.machine)
+        try await checkVolumes(of: machine)
         let asked = try await context.repositories.snapshots.create(
             of: machine.metadata.id, name: request.hasName ? request.name : nil, labels: request.labels,
             drivers: try await context.forkingDrivers(machine), requestID: context.requestID(request.requestID))
         var answer = mutation(asked.snapshot, asked.operation)
-        answer.left = MachineClone(of: machine).left
+        answer.left = MachineClone(of: machine, copiesVolumes: true).left
         return answer
     }
 
@@ -87,7 +88,9 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         }
         if claim.onExpiry != nil || claim.isolated { try await context.repositories.nodes.require(.sandboxes) }
         let made: (machine: VirtualMachine, operation: CoveyModel.Operation)
+        let volumes = snapshot.status.volumes.map(\.id)
         if request.hasNewName {
+            try await context.checkUse(ofVolumes: volumes, [.create, .use], in: tenant)
             try await context.checkCopy(snapshot.spec.content, in: tenant)
             try snapshot.checkUsable()
             var content = try await context.repositories.content(of: snapshot)
@@ -97,8 +100,10 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
                 tenant, name: request.newName, labels: claim.labels, spec: content,
                 node: snapshot.status.node ?? context.settings.node, ttl: claim.ttl, requestID: requestID)
         } else {
+            try await context.checkUse(ofVolumes: volumes, [.change, .delete, .use], writes: true, in: tenant)
             made = try await context.repositories.snapshots.restore(
-                snapshot.metadata.id, cold: request.cold, requestID: requestID)
+                snapshot.metadata.id, cold: request.cold, overwritesVolumes: request.overwriteVolumes,
+                requestID: requestID)
         }
         return .with { ($0.virtualMachine, $0.operation) = (.init(made.machine), .init(made.operation)) }
     }
@@ -108,6 +113,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
     ) async throws -> Covey_V1_VirtualMachine {
         let schedule = request.hasSchedule ? try SnapshotSchedule(request.schedule) : nil
         let machine = try await context.machine(request.tenant, request.machine)
+        if schedule != nil { try await checkVolumes(of: machine) }
         let drivers = try await context.forkingDrivers(machine)
         let asked = schedule.map { "\($0.everyMilliseconds) \($0.keep)" } ?? "none"
         let changed = try await context.repositories.machines.change(
@@ -122,6 +128,11 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
 
     func snapshot(_ tenant: String, _ name: String) async throws -> Snapshot {
         try await context.snapshot(tenant, name)
+    }
+
+    private func checkVolumes(of machine: VirtualMachine) async throws {
+        let ids = machine.spec.writableVolumes.compactMap(\.volumeID)
+        try await context.checkUse(ofVolumes: ids, [.use], in: try Tenant(machine.metadata.tenant))
     }
 
     private func mutation(_ snapshot: Snapshot, _ operation: CoveyModel.Operation) -> Covey_V1_SnapshotMutation {

@@ -90,6 +90,7 @@ struct TaskSubmission {
         let snapshot = try await context.snapshotToRun(
             "\(tenant)", pool?.spec.snapshot.description ?? request.snapshot ?? "")
         try snapshot.checkUsable()
+        try snapshot.requireNoVolumes(for: "a task")
         var machine = try await repositories.content(of: snapshot)
         (machine.restart, machine.idleStopMilliseconds, machine.placement) = (.never, nil, wish.placement)
         machine.placement?.nodeID = snapshot.status.node

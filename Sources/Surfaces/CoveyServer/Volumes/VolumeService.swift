@@ -17,6 +17,8 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
             RPC("Snapshot", .tenant((.volume, .create), (.volume, .use)), .post("volumes/{name}/snapshot")),
             RPC("Attach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/attach")),
             RPC("Detach", .tenant((.volume, .use), (.vm, .change), (.vm, .use)), .post("volumes/{name}/detach")),
+            RPC("Export", .tenant((.volume, .use)), .get("volumes/{name}/export", .download)),
+            RPC("ImportVolume", .tenant((.volume, .create)), .post("import/volume", .upload)),
         ], models: [ModelForm(Covey_V1_Volume.self, Volume.init)])
 
     let context: ServiceContext
@@ -27,16 +29,9 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         try Names.check(request.name, kind: "volume")
         try context.validation.check(labels: request.labels)
         let size = try context.validation.volumeSize(ByteCount(request.sizeBytes))
-        if request.hasNode {
-            let node = try await context.repositories.nodes.get(named: request.node).metadata.id
-            let refusal = CoveyError(
-                .unavailable, "node \(request.node) cannot be reached from this daemon", remedy: "run the command there"
-            )
-            if node != context.settings.node { throw OnOtherNode(node, refusal: refusal) }
-        }
         let tenant = try Tenant(named: request.tenant)
-        let choice = NodeChoice(context: context, tenant: tenant)
-        let node = request.hasNode ? context.settings.node : try await choice.nodeForVolume()
+        let node = try await node(named: request.hasNode ? request.node : nil, tenant)
+        if request.hasNode { try await requireLocal(node) }
         let made = try await context.repositories.volumes.create(
             tenant, name: request.name, labels: request.labels,
             spec: VolumeSpec(size: size, format: try VolumeFormat.optional(request.format, "format") ?? .ext4),
@@ -93,14 +88,7 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
     ) async throws -> Covey_V1_VolumeMutation {
         try Names.check(request.snapshot, kind: "volume")
         try context.validation.check(labels: request.labels)
-        let source = try await volume(request.tenant, request.name)
-        try await context.checkUse(of: source, writes: false, in: try Tenant(named: request.tenant))
-        let name = source.metadata.name
-        guard !source.spec.deleting, source.status.state == .ready else {
-            throw CoveyError(
-                .conflict, "volume \(name) is \(source.spec.deleting ? "being deleted" : source.status.state.rawValue)",
-                resource: ResourceReference("volume", name))
-        }
+        let source = try await readable(request.tenant, request.name)
         let made = try await context.repositories.volumes.create(
             try Tenant(named: request.tenant), name: request.snapshot, labels: request.labels,
             spec: VolumeSpec(size: source.spec.size, format: source.spec.format, source: source.metadata.id),
@@ -135,7 +123,35 @@ package struct VolumeService: Covey_V1_Volumes.SimpleServiceProtocol, APIService
         try await context.repositories.volumes.named(name, try Tenant(named: tenant))
     }
 
-    private func mutation(_ volume: Volume, _ operation: Operation) -> Covey_V1_VolumeMutation {
+    /// A volume whose content the caller may read now.
+    func readable(_ tenant: String, _ name: String) async throws -> Volume {
+        let source = try await volume(tenant, name)
+        try await context.checkUse(of: source, writes: false, in: try Tenant(named: tenant))
+        guard !source.spec.deleting, source.status.state == .ready else {
+            let state = source.spec.deleting ? "being deleted" : source.status.state.rawValue
+            throw CoveyError(
+                .conflict, "volume \(source.metadata.name) is \(state)",
+                resource: ResourceReference("volume", source.metadata.name))
+        }
+        return source
+    }
+
+    /// The node of a new volume.
+    func node(named name: String?, _ tenant: Tenant) async throws -> NodeID {
+        guard let name else { return try await NodeChoice(context: context, tenant: tenant).nodeForVolume() }
+        return try await context.repositories.nodes.get(named: name).metadata.id
+    }
+
+    /// Errors: ``OnOtherNode`` unless it is this node.
+    func requireLocal(_ node: NodeID) async throws {
+        guard node != context.settings.node else { return }
+        let name = try await context.repositories.nodes.name(of: node)
+        let refusal = CoveyError(
+            .unavailable, "node \(name) cannot be reached from this daemon", remedy: "run the command there")
+        throw OnOtherNode(node, refusal: refusal)
+    }
+
+    func mutation(_ volume: Volume, _ operation: Operation) -> Covey_V1_VolumeMutation {
         .with { ($0.volume, $0.operation) = (.init(volume), .init(operation)) }
     }
 

@@ -44,6 +44,14 @@ package struct SimulatedVolumes: VolumeLibrary {
         try check("link", file) { link(file, place(id)) }
     }
 
+    package func duplicate(_ file: String, to path: String) async throws {
+        try host.check("duplicate")
+        let size = try FileFacts(file).size
+        let source = try openFile(file, .readOnly)
+        try writeFileAtomically(path, try readSome(source.raw, limit: 4096) ?? [])
+        try check("truncate", path) { truncate(path, off_t(size)) }
+    }
+
     package func volume(_ id: VolumeID) async throws -> StoredVolume {
         guard fileExists(place(id)) else { throw CoveyError.notFound("volume", id.description) }
         let size = ByteCount(try FileFacts(place(id)).size)

@@ -19,15 +19,19 @@ function revert(snapshot) {
   const vm = sourceVM(snapshot);
   const mustStop = !inPhase("stopped", "failed")(vm);
   const query = tenantOf(metadata, WAIT);
+  const volumes = (snapshot.status.volumes ?? []).map(({ name }) => `, volume ${name}`).join("");
   return ask({
     title: `Revert ${vm.metadata.name} to ${metadata.name}?`,
-    text: [mustStop && "The VM is stopped first. ", "All that it has written to its disk since the snapshot is lost."],
+    text: [
+      mustStop && "The VM is stopped first. ",
+      `This overwrites its root disk${volumes}. All that it has written there since the snapshot is lost.`,
+    ],
     fields: [cold],
     submit: mustStop ? "Stop and revert" : "Revert",
     isDestructive: true,
     async run(values) {
       if (mustStop) await post(path`vms/${vm.metadata.id}/stop`, {}, query);
-      await post(path`snapshots/${metadata.id}/restore`, values, query);
+      await post(path`snapshots/${metadata.id}/restore`, { ...values, ...(volumes && { overwriteVolumes: true }) }, query);
       toast(`Reverted ${vm.metadata.name} to ${metadata.name}`);
     },
   });
@@ -80,7 +84,7 @@ export function snapshotsTab(signal, current) {
     columns: () => snapshotColumns.filter(({ title }) => title !== "VM"),
     order: "-Created",
     actions,
-    empty: () => empty("No snapshots", "A snapshot saves this VM's disk and memory."),
+    empty: () => empty("No snapshots", "A snapshot saves this VM's disk, writable volumes and memory."),
   });
 }
 

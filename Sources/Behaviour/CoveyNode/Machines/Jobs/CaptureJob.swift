@@ -46,7 +46,10 @@ final class CaptureJob: MachineJob {
     /// Returns whether to plan again.
     func start(_ machine: VirtualMachine) async throws -> Bool {
         guard let run = vm.run, !run.state.isSaving, let request = machine.pendingFork else { return false }
-        guard let session = run.servingSession else { return try await waitForAgent(run, request) }
+        // A paused guest cannot respond. It flushed its disks when it was paused.
+        let isPaused = run.state.isPaused
+        let session = isPaused ? nil : run.servingSession
+        guard isPaused || session != nil else { return try await waitForAgent(run, request) }
         let (vmm, record): (any TemplateVMM, RunRecord)
         do {
             (vmm, record) = try await preflight.check(machine, run, session, request)
@@ -62,34 +65,40 @@ final class CaptureJob: MachineJob {
         }
         failure = nil
         run.note(.saving(true))
-        launch(in: run) { [vm, saved, templates, layers, volumes] in
+        launch(in: run) { [vm, saved, templates, files, layers, volumes] in
             let (directory, limit) = (templates.directory(request.template), machine.saveLimit)
             let pausedAt = Mutex(vm.clock.now())
             let devices = try await vm.pool.run { try directory.begin() }
             let quiesce = { @Sendable in
                 pausedAt.withLock { $0 = vm.clock.now() }
                 // The freeze takes at most two seconds, but a starved guest begins it late.
-                try await session.freeze(within: .seconds(20))
+                try await session?.freeze(within: .seconds(20))
                 run.link.pause(true)
-                session.listen(false)
+                run.session?.listen(false)
                 try vm.faults.reach("fork.begun")
             }
             var (record, size) = (record, ByteCount(0))
             let memory: SharedDescriptor?
             if request.isSnapshot {
                 // A cold restore has only the disk.
-                try await session.flushIfSupported(within: limit)
+                try await session?.flushIfSupported(within: limit)
                 try await quiesce()
                 // A snapshot must survive a host reboot, so its memory goes to disk while the VM is paused.
                 let state = try await vm.pool.run { try saved.directory.begin() }
-                if try await layers.canBranch(machine) {
+                let copyVolumes = { [mounted = record.spec.volumes] in
+                    try await files.volumes.capture(request.template, of: machine, mounted: mounted, vm.store)
+                }
+                // A VMM cannot save again until it has been resumed, so a paused VM always gets a new one.
+                if !isPaused, try await layers.canBranch(machine) {
                     // A VMM that is paused first keeps its disks open. The save fails unless they are flushed.
                     try await withDeadline(limit, "pausing the VM") { try await vmm.pause() }
                     try await vmm.save(to: state, within: limit)
+                    try await copyVolumes()
                     _ = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)
                     return .copied(request.template, pausedAt: pausedAt.withLock { $0 })
                 }
                 memory = try await vmm.save(to: state, devices: devices, within: limit)
+                try await copyVolumes()
                 size = try await saved.commit(saved.directory, state, record, syncsLater: true, within: limit)
                 record.ownsMemory = true
             } else {

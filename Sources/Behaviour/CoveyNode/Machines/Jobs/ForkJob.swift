@@ -122,7 +122,7 @@ final class ForkJob: MachineJob, ProgressHook, RunObserver {
         _ machine: VirtualMachine, _ request: ForkRequest, _ outcome: ForkOutcome
     ) async throws -> Bool {
         guard machine.status.suspended?.template != outcome.template else { return false }
-        if let run = vm.run, !run.state.isServing, run.age < Self.sourceLimit {
+        if let run = vm.run, !run.state.isServing, !run.state.isPaused, run.age < Self.sourceLimit {
             vm.alarms.wake(after: Self.sourceLimit - run.age)
             return false
         }

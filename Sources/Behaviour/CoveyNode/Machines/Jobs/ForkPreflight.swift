@@ -17,8 +17,9 @@ struct ForkPreflight {
     let memoryLeft: @Sendable () throws -> ByteCount?
     let checkHost: @Sendable (StartNeeds) throws -> Void
 
+    /// - Parameter session: Nil for a paused VM.
     func check(
-        _ machine: VirtualMachine, _ run: ActiveRun, _ session: any GuestSession, _ request: ForkRequest
+        _ machine: VirtualMachine, _ run: ActiveRun, _ session: (any GuestSession)?, _ request: ForkRequest
     ) async throws -> (any TemplateVMM, RunRecord) {
         let handle = run.vmm.handle
         try machine.checkForkable(drivers: [handle.driver], isSnapshot: request.isSnapshot)
@@ -28,7 +29,7 @@ struct ForkPreflight {
                 .unsupported, "VMs of the \(handle.driver.rawValue) driver cannot be forked",
                 remedy: "create the VM with another --driver")
         }
-        guard session.hello.abilities.isSuperset(of: [.hold, .fork]) else {
+        guard session?.hello.abilities.isSuperset(of: [.hold, .fork]) != false else {
             throw CoveyError.agentTooOld(
                 to: "give a copied VM its own identity",
                 remedy: "restart the VM with a kernel imported by this version of Covey")

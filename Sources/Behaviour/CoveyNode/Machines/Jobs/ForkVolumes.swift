@@ -90,7 +90,8 @@ extension RunRecord {
                 let new = own.volumeID, let old = mount.volumeID
             else {
                 throw CoveyError(
-                    .conflict, "vm \(copy.metadata.name) has no copy of volume \(mount.volume)", remedy: "fork again")
+                    .conflict, "vm \(copy.metadata.name) has no copy of volume \(mount.volume)",
+                    remedy: "delete it, and create it again")
             }
             spec.volumes[index] = own
             volumes = volumes?.map { $0 == old ? new : $0 }

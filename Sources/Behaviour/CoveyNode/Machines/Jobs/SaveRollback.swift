@@ -55,10 +55,10 @@ struct SaveRollback {
         }
     }
 
-    /// Resumes the guest in its VMM, and discards its own saved memory.
+    /// Resumes the guest in its VMM unless the VM is paused, and discards its own saved memory.
     func continueRun() async throws {
         reconnect()
-        try await resumeGuest()
+        if vm.run?.state.isPaused == true { vm.run?.link.pause(true) } else { try await resumeGuest() }
         try await saved.remove()
     }
 

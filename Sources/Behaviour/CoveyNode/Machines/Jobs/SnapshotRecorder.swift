@@ -31,6 +31,11 @@ struct SnapshotRecorder {
         }
         do {
             try await layers.checkDepth(machine, vm.store)
+            try machine.checkVolumesMatchDisk()
+            let mounted =
+                machine.status.suspended == nil
+                ? [] : try await vm.pool.run { [saved] in try saved.directory.readRecord().spec.volumes }
+            try await files.volumes.capture(request.template, of: machine, mounted: mounted, vm.store)
             try await files.capture(
                 request.template, of: machine, memory: machine.status.suspended == nil ? nil : saved.directory,
                 at: machine.status.endedAt ?? vm.clock.now(), vm.store)
@@ -67,5 +72,17 @@ struct SnapshotRecorder {
     private func abandon(_ request: ForkRequest, _ error: CoveyError) async throws {
         try await files.abandon(request.template)
         try await vm.store.record(ForkOutcome(template: request.template, error: error))
+    }
+}
+
+extension VirtualMachine {
+    /// Errors: ``ErrorCode/conflict`` if a volume is missing, or only some of its disks may have been restored.
+    fileprivate func checkVolumesMatchDisk() throws(CoveyError) {
+        guard !spec.writableVolumes.isEmpty, beginsAsCopy || spec.unclaimedVolumes.contains(where: { !$0.readOnly })
+        else { return }
+        let reason = beginsAsCopy ? "has not been restored from its snapshot yet" : "has left a volume to another VM"
+        throw CoveyError(
+            .conflict, "vm \(metadata.name) \(reason)", remedy: "start it first: covey vm start \(metadata.name)",
+            resource: ResourceReference("vm", metadata.name))
     }
 }

@@ -18,6 +18,7 @@ struct Recovery {
     let operations: OperationsHook
     let boot: HostBootHook
     let arrival: Arrival
+    let revert: VolumeRevert
     let early: EarlyOperations
     let drivers: Drivers
     let supervisor: any ProcessSupervisor
@@ -29,6 +30,7 @@ struct Recovery {
             vm.slot.changes.notify()
         }
         try await arrival.complete()
+        try await revert.recover()
         for operation in early.take(vm.id) { try await operations.track(operation) }
         let bootID = bootIDOfHandle
         // An earlier attempt may have adopted the run and failed afterwards.

@@ -48,6 +48,7 @@ final class RunStarter {
         var isHandedOver = false
         do {
             let stopwatch = Stopwatch(vm.clock.uptime)
+            if try await preparation.provideVolumes(for: machine) { return true }
             let restored = try await memoryToRestore(machine)
             guard let artifacts = try await preparation.awaitInputs(of: machine.withDevices(of: restored?.record))
             else {
@@ -182,7 +183,8 @@ final class RunStarter {
 
     private func resume(_ launched: LaunchedVMM, _ launch: Launch) async throws {
         // Restored memory is warmed up with its processes frozen. A boot would start them.
-        let staysPaused = launch.machine.spec.waitsInPool && launch.restored == nil
+        let bootsInPool = launch.machine.spec.waitsInPool && launch.restored == nil
+        let staysPaused = bootsInPool || launch.machine.continuesPausedAfterSnapshot
         let run = runner.attach(
             launched.vmm, generation: launch.plan.runGeneration, isPaused: staysPaused, memory: launched.shared?.memory)
         launch.undo.add { [slot = vm.slot] in await slot.release() }
@@ -243,6 +245,12 @@ final class RunStarter {
         try await channels.finishAll(vm.id, code: 125, reason: error)
         try await operations.failCreation(error)
         return true
+    }
+}
+
+extension VirtualMachine {
+    fileprivate var continuesPausedAfterSnapshot: Bool {
+        spec.wanted == .paused && spec.fork?.isSnapshot == true && status.suspended?.template != nil
     }
 }
 

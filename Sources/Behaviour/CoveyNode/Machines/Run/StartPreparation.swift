@@ -24,6 +24,8 @@ final class StartPreparation {
     private let disks: any MachineDiskStore
     private let layers: DiskLayers
     private let merge: MergeJob
+    private let restored: RestoredVolumes
+    private let revert: VolumeRevert
     private let hostKeys: HostKeys
     private let checkHost: @Sendable (StartNeeds) throws -> Void
     /// The start that is waiting for `covey cp`, and when it fails.
@@ -32,7 +34,8 @@ final class StartPreparation {
     init(
         _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks, loans: DiskLoans,
         copyGuests: CopyGuestLauncher, drivers: Drivers, disks: any MachineDiskStore, layers: DiskLayers,
-        merge: MergeJob, hostKeys: HostKeys, checkHost: @escaping @Sendable (StartNeeds) throws -> Void
+        merge: MergeJob, restored: RestoredVolumes, revert: VolumeRevert, hostKeys: HostKeys,
+        checkHost: @escaping @Sendable (StartNeeds) throws -> Void
     ) {
         self.vm = vm
         self.artifacts = artifacts
@@ -43,9 +46,14 @@ final class StartPreparation {
         self.disks = disks
         self.layers = layers
         self.merge = merge
+        self.restored = restored
+        self.revert = revert
         self.hostKeys = hostKeys
         self.checkHost = checkHost
     }
+
+    /// Creates the volumes of a VM that is new from a snapshot. Returns whether that has changed its spec.
+    func provideVolumes(for machine: VirtualMachine) async throws -> Bool { try await restored.provide(for: machine) }
 
     /// The image and kernel, once they and the volumes are usable. Until then it is nil, and the worker is woken later.
     func awaitInputs(of machine: VirtualMachine) async throws -> BootArtifacts? {
@@ -80,6 +88,7 @@ final class StartPreparation {
             hasInterfaces: !machine.spec.networks.isEmpty)
         try await vm.pool.run { [checkHost] in try checkHost(needs) }
         try await vm.pool.run { [vm] in try makeFolder(vm.layout.folder(vm.id)) }
+        try await revert.run(machine)
         if machine.beginsAsCopy, let origin = machine.spec.origin {
             try await layers.share(origin.template, with: vm.id, over: image)
         }

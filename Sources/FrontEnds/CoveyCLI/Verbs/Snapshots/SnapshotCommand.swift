@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
+internal import Glibc
 
 /// `covey snapshot`.
 struct SnapshotCommand: AsyncParsableCommand {
@@ -24,7 +25,7 @@ struct SnapshotListCommand: ClientVerb {
     func perform(with client: CoveyClient) async throws {
         let snapshots = try await client.snapshots.list()
         let names = Dictionary(snapshots.map { ($0.metadata.id, $0.metadata.name) }) { first, _ in first }
-        let columns: [Column<Snapshot>] = [
+        var columns: [Column<Snapshot>] = [
             Column("NAME") { $0.metadata.name },
             Column("VM") { $0.spec.machine.name },
             Column("STATE") { $0.spec.deleting ? "deleting" : $0.status.state.rawValue },
@@ -33,6 +34,13 @@ struct SnapshotListCommand: ClientVerb {
             Column("PARENT") { $0.spec.parent.flatMap { names[$0] } ?? "-" },
             Column("TAKEN") { $0.status.takenAt?.inSeconds ?? "-" },
         ]
+        if snapshots.contains(where: { !$0.status.volumes.isEmpty }) {
+            columns.append(
+                Column("VOLUMES") { snapshot in
+                    let volumes = snapshot.status.volumes.map { "\($0.name):\($0.allocated.rounded)" }
+                    return volumes.isEmpty ? "-" : volumes.joined(separator: ",")
+                })
+        }
         try global.printed.list(snapshots, columns) { $0.metadata.name }
     }
 }
@@ -42,8 +50,8 @@ struct SnapshotCreateCommand: ClientVerb {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Take a snapshot of a VM.",
         discussion: """
-            A running VM is paused briefly while its memory and disk are captured. A snapshot of a suspended VM also \
-            has both; that of a stopped VM has only the disk.
+            A snapshot has the VM's root disk, its writable volumes and, unless it is stopped, its memory. A running \
+            VM is paused while they are captured. Without reflinks, that pause grows with the data in the volumes.
 
             Example: covey snapshot create web before-upgrade
             """)
@@ -84,6 +92,8 @@ struct SnapshotRestoreCommand: ClientVerb {
             With --as, creates a new VM with its own name, addresses and keys. Otherwise reverts the original VM, \
             which must be stopped and loses all changes made since the snapshot.
 
+            If the snapshot has volumes, a new VM gets its own copies. A revert overwrites them, and asks first.
+
             Example: covey snapshot restore before-upgrade --as web-2
             """)
 
@@ -97,6 +107,9 @@ struct SnapshotRestoreCommand: ClientVerb {
     @Flag(help: "Boot from the snapshot's disk without restoring memory.")
     var cold = false
 
+    @Flag(name: .shortAndLong, help: "Overwrite the snapshot's volumes without asking for confirmation.")
+    var force = false
+
     @Option(help: "Maximum time to wait, such as 90s.")
     var timeout: DurationArgument?
 
@@ -109,10 +122,35 @@ struct SnapshotRestoreCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws {
         let snapshot = try await place.resolve(snapshot, client, quiet: global.quiet)
-        let asked = try await client.snapshots.restore(snapshot, as: self.as, cold: cold)
+        let asked =
+            self.as == nil
+            ? try await revert(client) : try await client.snapshots.restore(snapshot, as: self.as, cold: cold)
         try await client.finishShowing(asked.operation, quiet: global.quiet, limit: timeout?.duration)
         let machine = try await client.machines.get(asked.subject.metadata.id.description)
         try global.printed.mutated(machine, name: machine.metadata.name)
+    }
+
+    /// Without a terminal or `--force`, the daemon refuses to overwrite volumes, and names them.
+    private func revert(_ client: CoveyClient) async throws -> Mutation<VirtualMachine> {
+        let found: Snapshot
+        do { found = try await client.snapshots.get(snapshot) } catch let error as CoveyError
+            where error.code == .denied
+        {
+            // A revert does not need the permission to read snapshots.
+            return try await client.snapshots.restore(snapshot, cold: cold, overwritesVolumes: force)
+        }
+        let hasVolumes = !found.status.volumes.isEmpty
+        let asks = hasVolumes && !force && Standard.isTerminal(STDIN_FILENO)
+        if asks {
+            try await Confirmation.ask(
+                "This overwrites \(found.overwrittenDisks). Revert?", declined: "nothing was reverted")
+        }
+        let asked = try await client.snapshots.restore(
+            "\(found.metadata.id)", cold: cold, overwritesVolumes: force || asks)
+        if !asks, !global.quiet, hasVolumes || Standard.isTerminal(STDERR_FILENO) {
+            Standard.error("covey: overwriting \(found.overwrittenDisks)\n")
+        }
+        return asked
     }
 }
 

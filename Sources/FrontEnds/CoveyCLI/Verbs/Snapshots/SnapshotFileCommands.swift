@@ -1,15 +1,13 @@
 internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
-internal import CoveySystem
-internal import Glibc
 
 /// `covey snapshot export`.
 struct SnapshotExportCommand: Verb {
     static let configuration = CommandConfiguration(
         commandName: "export", abstract: "Export a snapshot to a file.",
         discussion: """
-            The file contains the disk and memory, including any secrets, and is readable only by its owner.
+            The file contains the disk, volumes and memory, including any secrets, and is readable only by its owner.
 
             Example: covey snapshot export before-upgrade web.snapshot
             """)
@@ -44,14 +42,14 @@ struct SnapshotImportCommand: Verb {
 
     @OptionGroup var global: GlobalOptions
 
-    @Argument(help: "Stack file, or - for standard input.", completion: .file())
+    @Argument(help: "Snapshot file, or - for standard input.", completion: .file())
     var file: String
 
     @Argument(help: "Snapshot name (default: its original name).")
     var name: String?
 
     func perform() async throws -> Int32 {
-        let bytes = try input()
+        let bytes = try Upload(noun: "snapshot", file: file).open()
         return try await global.connect { client in
             let (snapshot, obstacle) = try await client.snapshots.importSnapshot(as: name, bytes: bytes)
             try global.printed.mutated(snapshot, name: snapshot.metadata.name)
@@ -65,18 +63,5 @@ struct SnapshotImportCommand: Verb {
             }
             return 0
         }
-    }
-
-    /// What waits for the next bytes; nil at their end.
-    private func input() throws -> @Sendable () async throws -> [UInt8]? {
-        guard file == "-" else {
-            let sent = try SentFile(file, remedy: "specify a file written by covey snapshot export")
-            return { try await sent.next() }
-        }
-        guard !Standard.isTerminal(STDIN_FILENO) else {
-            throw ValidationError("cannot read a snapshot from a terminal: specify a file, or redirect the input")
-        }
-        let streams = try StandardStreams()
-        return { try await streams.read() }
     }
 }

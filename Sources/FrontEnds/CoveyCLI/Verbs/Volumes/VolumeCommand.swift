@@ -9,7 +9,7 @@ struct VolumeCommand: AsyncParsableCommand {
         subcommands: [
             VolumeListCommand.self, VolumeCreateCommand.self, VolumeAttachCommand.self, VolumeDetachCommand.self,
             VolumeResizeCommand.self, VolumeSnapshotCommand.self, VolumeInspectCommand.self,
-            VolumeRemoveCommand.self,
+            VolumeRemoveCommand.self, VolumeExportCommand.self, VolumeImportCommand.self,
         ])
 }
 
@@ -141,9 +141,10 @@ struct VolumeResizeCommand: ClientVerb {
 /// `covey volume snapshot`.
 struct VolumeSnapshotCommand: ClientVerb {
     static let configuration = CommandConfiguration(
-        commandName: "snapshot", abstract: "Copy a volume that no running VM has mounted read-write.",
+        commandName: "snapshot", abstract: "Copy a volume.",
         discussion: """
-            If the daemon's file system supports reflinks, the copy is instant and initially uses no extra space.
+            A VM that writes to the volume is flushed and keeps running; the copy is from one instant. Without a \
+            running writer, and on a file system with reflinks, the copy is instant and initially uses no extra space.
 
             Example: covey volume snapshot data data-monday
             """)

@@ -60,10 +60,7 @@ struct VMPruneCommand: ClientVerb {
     }
 
     private func confirm(_ machines: [VirtualMachine]) async throws {
-        Standard.error("Delete \(machines.map(\.metadata.name).joined(separator: ", ")) with their disks? [y/N] ")
-        let reply = String(decoding: try await StandardStreams().read() ?? [], as: UTF8.self)
-        guard ["y", "yes"].contains(InputText.trimmed(reply).lowercased()) else {
-            throw CoveyError(.cancelled, "nothing was deleted")
-        }
+        let names = machines.map(\.metadata.name).joined(separator: ", ")
+        try await Confirmation.ask("Delete \(names) with their disks?", declined: "nothing was deleted")
     }
 }

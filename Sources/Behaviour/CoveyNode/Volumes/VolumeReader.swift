@@ -1,0 +1,50 @@
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveyStorage
+
+/// Provides a volume's content as of one instant, for a copy or an export.
+struct VolumeReader: Sendable {
+    /// A raw file that does not change while it is in use.
+    struct Content: Sendable {
+        let path: String
+        /// Whether it is a temporary copy, and so may be linked as another volume.
+        let isCopy: Bool
+    }
+
+    let records: Volumes
+    let machines: NodeMachines
+    let library: any VolumeLibrary
+    let gate: VolumeGate
+    let copies: DiskCopies
+
+    /// Without a running writer, `body` gets the volume's own file, and no writer starts until it returns.
+    /// Errors: ``ErrorCode/conflict`` while `covey cp` writes to it; those of ``DiskCopies`` with a running writer.
+    func withContent<T: Sendable>(
+        of id: VolumeID, progress: @escaping DiskCopies.Progress = { _, _ in },
+        _ body: (Content) async throws -> T
+    ) async throws -> T {
+        let writer: MachineID
+        do {
+            gate.enter(id)
+            defer { gate.leave(id) }
+            let volume = try await records.get(id)
+            try gate.requireReadable(volume)
+            guard let running = try await runningWriter(of: volume) else {
+                return try await body(Content(path: try await library.volume(id).path, isCopy: false))
+            }
+            writer = running.metadata.id
+        }
+        return try await copies.withCopies(of: writer, .volume(id), progress: progress) { disks in
+            guard let path = disks.volumes[id] else { throw CoveyError(.internalError, "volume \(id) was not copied") }
+            return try await body(Content(path: path, isCopy: true))
+        }
+    }
+
+    /// A suspended VM is none: it has flushed its disks, and waits at the gate to resume.
+    private func runningWriter(of volume: Volume) async throws -> VirtualMachine? {
+        guard let user = volume.spec.attachments.first(where: { !$0.readOnly }),
+            let machine = try await ifFound({ try await machines.get(user.machine) })
+        else { return nil }
+        return machine.status.phase.holdsNothing ? nil : machine
+    }
+}
