@@ -47,6 +47,36 @@ struct OutdatedRecordTests {
         }
     }
 
+    @Test("a backup store that was replaced or removed since the backup does not return")
+    func backupStores() async throws {
+        try await AgentCluster.with { cluster in
+            func add(_ name: String, at path: String, in tenant: Tenant = .standard) async throws {
+                let stores = cluster.repositories.backupStores
+                var files = BackupCredentials.Files()
+                files.password = "password of \(path)"
+                let spec = BackupStoreSpec(location: .directory("/\(path)"), mayReachHost: true)
+                let access = try BackupAccess(
+                    store: stores.plan(tenant, name: name, spec: spec),
+                    credentials: BackupCredentials(files, for: spec.location))
+                _ = try await stores.add(access, replaces: true, requestID: path) { BackupStoreStatus() }
+            }
+            try await add("replaced", at: "old")
+            try await add("removed", at: "gone")
+            let backup = try await cluster.backup()
+            try await add("replaced", at: "new")
+            try await cluster.repositories.backupStores.remove(.standard, "removed", requestID: "rm")
+            try await cluster.repositories.tenants.create(Tenant("later"))
+            try await add("foreign", at: "other", in: Tenant("later"))
+            try await cluster.restore(backup)
+
+            let stores = cluster.repositories.backupStores
+            #expect(try await stores.list().items.map(\.spec.location) == [.directory("/new")])
+            let access = try await stores.access(to: stores.single("replaced", in: .standard))
+            #expect(access.credentials.password == "password of new")
+            #expect(try await cluster.repositories.store.list("credentials/").entries.count == 1)
+        }
+    }
+
     @Test("a VM that was taken from a pool since the backup is not handed out again")
     func pool() async throws {
         try await AgentCluster.with { cluster in

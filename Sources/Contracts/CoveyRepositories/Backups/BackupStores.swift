@@ -117,6 +117,14 @@ package struct BackupStores: ResourceRepository {
             try table.add(Request(id: requestID, digest: digest), target: id, tenant: "\(tenant)", to: &draft)
         }
     }
+
+    /// Removes the stores of all other tenants, which a later tenant of the same name must not get.
+    func remove(outside tenants: [Tenant]) async throws {
+        let known = Set(tenants.map(\.description))
+        for metadata in try await list().items.map(\.metadata) where !known.contains(metadata.tenant) {
+            try await table.remove(metadata.id) { _, draft in draft.delete(KeySpace.backupCredentials(metadata.id)) }
+        }
+    }
 }
 
 extension BackupStore: StoredResource {

@@ -39,6 +39,12 @@ extension KeySpace {
     /// The shared images and kernels.
     static let shares: StoreKey = "shared/"
 
+    /// Whether a key says who may read data. A backup store does, since schedules send disks to it.
+    static func grantsAccess(_ key: StoreKey) -> Bool {
+        [access, shares, resources(.backupStore, nil), names(.backupStore), owners(.backupStore), allBackupCredentials]
+            .contains(where: key.hasPrefix)
+    }
+
     /// The key of the tenant, image or kernel that a key gives access to; nil if that always exists.
     static func subject(ofAccess key: StoreKey) -> StoreKey? {
         let parts = key.text.split(separator: "/")

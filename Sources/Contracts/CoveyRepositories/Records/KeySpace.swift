@@ -179,7 +179,8 @@ enum KeySpace {
     static func clusterPortClaim(_ machine: MachineID) -> StoreKey { "cluster-port/claim/\(machine)" }
     static func clusterPortBackend(_ machine: MachineID) -> StoreKey { "cluster-port/backend/\(machine)" }
 
-    static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "credentials/backup-store/\(store)" }
+    static let allBackupCredentials: StoreKey = "credentials/backup-store/"
+    static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "\(allBackupCredentials)\(store)" }
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }
 

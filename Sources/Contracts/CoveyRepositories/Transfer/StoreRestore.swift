@@ -52,6 +52,7 @@ package struct StoreRestore: Sendable {
         let repositories = Repositories.unchecked(core, over: store)
         try await PendingDeletions(repositories).callOff()
         try await removeAccessToUnknown(core)
+        try await repositories.backupStores.remove(outside: repositories.tenants.list())
         try await StoreFilling(store).publish(incarnation, of: origin, replacing: replaced)
         try await repositories.nodes.raiseEpochs()
     }
@@ -68,11 +69,10 @@ package struct StoreRestore: Sendable {
     }
 
     private func isKept(_ key: StoreKey) -> Bool {
-        let grantsAccess = key.hasPrefix(KeySpace.access) || key.hasPrefix(KeySpace.shares)
-        return switch kept {
+        switch kept {
         case .nothing: false
-        case .access: grantsAccess
-        case .accessAndNodes: grantsAccess || KeySpace.isOfMembership(key)
+        case .access: KeySpace.grantsAccess(key)
+        case .accessAndNodes: KeySpace.grantsAccess(key) || KeySpace.isOfMembership(key)
         }
     }
 }
