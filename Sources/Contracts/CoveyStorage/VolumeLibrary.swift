@@ -41,6 +41,10 @@ package protocol VolumeLibrary: Sendable {
     /// Errors: ``ErrorCode/exhausted``.
     func duplicate(_ file: String, to path: String) async throws
 
+    /// Replays the journal of an ext4 volume that nobody has mounted, so that it can be mounted read-only.
+    /// One whose file system is damaged keeps ``StoredVolume/needsRecovery``.
+    func replayJournal(_ id: VolumeID) async throws -> StoredVolume
+
     /// The volume under an id. Errors: ``ErrorCode/notFound``.
     func volume(_ id: VolumeID) async throws -> StoredVolume
 

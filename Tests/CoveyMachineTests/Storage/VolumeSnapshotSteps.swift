@@ -27,7 +27,7 @@ struct VolumeSnapshotSteps {
         let cut = try await host.run("volume", "import", "-", "imported", input: Array(file.dropLast(4096)))
         #expect(cut.isClearError && cut.error.contains("the volume file is damaged"), "\(cut)")
         try await host.succeed("volume", "import", "-", "imported", input: file)
-        try await host.succeed("volume", "attach", "imported", "\(vm):/imported")
+        try await host.succeed("volume", "attach", "imported", "\(vm):/imported:ro")
         #expect(try await host.succeed("exec", vm, "--", "cat", "/imported/file").text == "exported\n")
         try await host.succeed("volume", "detach", "imported", vm)
         try await host.succeed("volume", "rm", "imported")

@@ -182,7 +182,8 @@ struct VolumeTests {
         try await host.succeed("exec", "user", "--", "sh", "-c", "echo before > /data/file")
         try await host.succeed("volume", "snapshot", "origin", "copy")
         try await host.succeed("exec", "user", "--", "sh", "-c", "echo after > /data/file")
-        let read = try await host.succeed("run", "--rm", "--volume", "copy:/data", "busybox", "--", "cat", "/data/file")
+        let read = try await host.succeed(
+            "run", "--rm", "--volume", "copy:/data:ro", "busybox", "--", "cat", "/data/file")
         #expect(read.text == "before\n")
         try await VolumeSnapshotSteps(host: host, vm: "user", volume: "origin").snapshotPaused()
         try await host.succeed("vm", "rm", "-f", "user")

@@ -32,10 +32,13 @@ struct FileSystemCheck {
             }
             return superblock
         }
-        if superblock.needsRecovery {
-            try await ask(["-p", "-E", "journal_only", Tool.confinedPath(0)], reading: [], writing: [path])
-        }
+        if superblock.needsRecovery { try await replayJournal(path) }
         try await ask(["-f", "-n", Tool.confinedPath(0)], reading: [path], writing: [])
+    }
+
+    /// Errors: ``ErrorCode/corrupt``.
+    func replayJournal(_ path: String) async throws {
+        try await ask(["-p", "-E", "journal_only", Tool.confinedPath(0)], reading: [], writing: [path])
     }
 
     private func ask(_ arguments: [String], reading: [String], writing: [String]) async throws {

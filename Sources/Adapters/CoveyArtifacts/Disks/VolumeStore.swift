@@ -67,6 +67,17 @@ package struct VolumeStore: VolumeLibrary {
         }
     }
 
+    package func replayJournal(_ id: VolumeID) async throws -> StoredVolume {
+        let stored = try await volume(id)
+        guard stored.needsRecovery else { return stored }
+        do {
+            try await FileSystemCheck(subject: "volume \(id)", pool: pool).replayJournal(stored.path)
+        } catch let error as CoveyError where error.code == .corrupt {
+            // It may be the only copy of the data, and a guest can still repair it.
+        }
+        return try await volume(id)
+    }
+
     package func volume(_ id: VolumeID) async throws -> StoredVolume {
         try await pool.run { _ in
             do {

@@ -147,11 +147,17 @@ final class VolumeController: Sendable {
             return try await library.copy(source, to: id, progress: report)
         }
         let copied: DiskCopies.Progress = { report("copy", $0, $1, "bytes") }
-        return try await transfer.reader.withContent(of: source, progress: copied) { content in
-            guard content.isCopy else { return try await library.copy(source, to: id, progress: report) }
-            try await library.install(content.path, as: id)
-            return try await library.volume(id)
+        try await transfer.reader.withContent(of: source, progress: copied) { content in
+            if content.isCopy { return try await library.install(content.path, as: id) }
+            _ = try await library.copy(source, to: id, progress: report)
         }
+        return try await finishCopy(volume)
+    }
+
+    /// Makes a copy of a mounted file system usable by readers. A fork's copy is still mounted, and must not change.
+    private func finishCopy(_ volume: Volume) async throws -> StoredVolume {
+        let stored = try await library.grow(volume.metadata.id, to: volume.spec.size)
+        return volume.spec.format == .ext4 ? try await library.replayJournal(volume.metadata.id) : stored
     }
 
     private func install(_ upload: String, as volume: Volume) async throws -> StoredVolume {
@@ -162,7 +168,7 @@ final class VolumeController: Sendable {
             }
             try await library.install(transfer.unpacked(upload), as: id)
         }
-        return try await library.grow(id, to: volume.spec.size)
+        return try await finishCopy(volume)
     }
 
     private func discardUpload(of volume: Volume) async throws {

@@ -52,6 +52,8 @@ package struct SimulatedVolumes: VolumeLibrary {
         try check("truncate", path) { truncate(path, off_t(size)) }
     }
 
+    package func replayJournal(_ id: VolumeID) async throws -> StoredVolume { try await volume(id) }
+
     package func volume(_ id: VolumeID) async throws -> StoredVolume {
         guard fileExists(place(id)) else { throw CoveyError.notFound("volume", id.description) }
         let size = ByteCount(try FileFacts(place(id)).size)
