@@ -91,16 +91,41 @@ struct QEMUDiskTests {
             try await vmm.client.execute(
                 "blockdev-add", .fields(["driver": "null-co", "node-name": jobs.target(0), "size": disk.size]))
             try await vmm.client.execute(
-                "blockdev-backup", try #require(jobs.backup(of: disk, 0)["data"]).with(["sync": "none"]))
+                "blockdev-backup", jobs.backup(of: disk, 0, .overwritten)["data"])
             try await write("-P 8 0 64k")
             #expect(try await changes() == [0])
 
             let path = "\(run.folder)/copy"
             try await write("-P 9 3M 64k")
-            try await vmm.copy([("data", path)]) { _, _ in }
+            try await vmm.copy([DiskCopy(serial: "data", to: path)]) { _, _ in }
             #expect(try runTool(["cmp", "\(run.folder)/disk1", path]) == 0)
             #expect(try FileFacts(path).allocated < 512 << 10)
             #expect(try await changes() == [3 << 20])
+            #expect(try await vmm.client.list("query-jobs").isEmpty)
+        }
+    }
+
+    @Test("the copy of a raw disk lacks what is written, zeroed or discarded while it is read")
+    func copyDuringWrites() async throws {
+        try await MachineRun.with("idle") { run in
+            let vmm = try await run.launch(generation: 1)
+            try await vmm.resume()
+            @Sendable func perform(_ commands: [String]) async throws {
+                for command in commands {
+                    try await vmm.client.execute(
+                        "human-monitor-command", .fields(["command-line": "qemu-io -d disk0-device \"\(command)\""]))
+                }
+            }
+            try await perform(["write -P 1 0 64k", "write -P 2 2M 256k"])
+            let disk = "\(run.folder)/disk1"
+            let before = try readFile(disk)
+            let copy = DiskCopy(serial: "data", rawFile: disk, to: "\(run.folder)/copy")
+            let started = try await vmm.startCopy([copy])
+            try await perform(["write -P 3 2M 4k", "write -z 2112k 64k", "discard 2176k 64k", "write -P 4 3M 8k"])
+            try await vmm.finishCopy(started) { _, _ in }
+            let isUnchanged = try [copy.path, disk].map { try readFile($0) == before }
+            #expect(isUnchanged == [true, false])
+            #expect(try FileFacts(copy.path).allocated < 1 << 20)
             #expect(try await vmm.client.list("query-jobs").isEmpty)
         }
     }

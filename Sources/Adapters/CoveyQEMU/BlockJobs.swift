@@ -12,16 +12,31 @@ struct BlockJobs: Sendable {
 
     func job(_ index: Int) -> String { "\(target(index))-job" }
 
+    /// What a backup job copies.
+    enum Extent {
+        case all
+        /// What a dirty bitmap has marked.
+        case changes(bitmap: String)
+        /// The old content of what the guest overwrites. Such a job runs until it is cancelled.
+        case overwritten
+    }
+
     /// A backup of a disk to a target node, as an action of a transaction.
     ///
     /// QEMU puts a filter node on top of the disk while the job runs. Its name tells the disk's node.
-    func backup(of disk: GuestDisk, _ index: Int, changesIn bitmap: String? = nil) -> JSONValue {
+    func backup(of disk: GuestDisk, _ index: Int, _ extent: Extent) -> JSONValue {
         var options: [String: JSONValue] = [
             "job-id": .string(job(index)), "device": .string(disk.node), "target": .string(target(index)),
-            "sync": .string(bitmap == nil ? "full" : "incremental"), "auto-dismiss": .bool(false),
+            "auto-dismiss": .bool(false),
             "filter-node-name": .string("\(disk.node)\(GuestDisk.filterSeparator)\(prefix)"),
         ]
-        options["bitmap"] = bitmap.map(JSONValue.string)
+        switch extent {
+        case .all: options["sync"] = .string("full")
+        case .overwritten: options["sync"] = .string("none")
+        case .changes(let bitmap):
+            options["sync"] = .string("incremental")
+            options["bitmap"] = .string(bitmap)
+        }
         return .object(["type": .string("blockdev-backup"), "data": .object(options)])
     }
 
@@ -51,8 +66,8 @@ struct BlockJobs: Sendable {
         }
     }
 
-    /// Cancels the jobs, and removes them and their nodes. Idempotent.
-    func remove() async throws {
+    /// Cancels the jobs, and removes them. Idempotent.
+    func cancel() async throws {
         for job in try await list() where job["status"]?.text != "concluded" {
             // One that has just ended refuses.
             _ = try? await client.execute("job-cancel", .object(["id": job["id"] ?? .null]))
@@ -64,6 +79,11 @@ struct BlockJobs: Sendable {
             }
         }
         for job in ended { try await client.execute("job-dismiss", .object(["id": job["id"] ?? .null])) }
+    }
+
+    /// Cancels the jobs, and removes them and their nodes. Idempotent.
+    func remove() async throws {
+        try await cancel()
         for node in try await client.list("query-named-block-nodes", .object(["flat": .bool(true)])) {
             guard let name = node["node-name"]?.text, name.hasPrefix(prefix) else { continue }
             try await client.execute("blockdev-del", .object(["node-name": .string(name)]), within: .seconds(60))

@@ -8,8 +8,6 @@ extension QEMUMachine: BackupVMM {
     private static let backup = "replica"
     /// Descriptor sets from here on are the targets'.
     private static let firstBackupSet: Int64 = 2000
-    /// A target is read at once and then removed, so it need not be durable.
-    private static let targetCache = JSONValue.object(["no-flush": .bool(true)])
 
     private var backups: BlockJobs { BlockJobs(client: client, prefix: Self.backup) }
 
@@ -22,14 +20,14 @@ extension QEMUMachine: BackupVMM {
             var (actions, captures): ([JSONValue], [Qcow2Capture]) = ([], [])
             for (index, disk) in try await client.disks(serials).enumerated() {
                 let capture = Qcow2Capture(path: "\(directory)/\(index).qcow2", size: disk.size)
-                try await addTarget(try await pool.run { try capture.create() }, index)
+                let file = try await pool.run { try capture.create() }
+                try await backups.addCapture(file, index, inSet: Self.firstBackupSet + Int64(index))
                 captures.append(capture)
                 actions += self.actions(from: disk, index, isIncremental)
             }
             try await client.execute("transaction", .object(["actions": .array(actions)]), within: .seconds(60))
             try await backups.wait(for: "concluded")
-            let targets = captures.indices.map { targetOptions($0, file: .string(fileNode($0))) }
-            try await DiskFlush(client: client).reopen(targets, "the copies of the VM's disks")
+            try await backups.flushCaptures(Array(captures.indices))
             try await abortCapture()
             return captures
         } catch {
@@ -45,31 +43,11 @@ extension QEMUMachine: BackupVMM {
     }
 
     private func actions(from disk: GuestDisk, _ index: Int, _ isIncremental: Bool) -> [JSONValue] {
-        let copy = backups.backup(of: disk, index, changesIn: isIncremental ? Self.backup : nil)
+        let copy = backups.backup(of: disk, index, isIncremental ? .changes(bitmap: Self.backup) : .all)
         let reset = JSONValue.object([
             "type": .string("block-dirty-bitmap-\(disk.bitmaps.contains(Self.backup) ? "clear" : "add")"),
             "data": .object(["node": .string(disk.node), "name": .string(Self.backup)]),
         ])
         return isIncremental ? [copy] : [reset, copy]
     }
-
-    private func addTarget(_ file: SharedDescriptor, _ index: Int) async throws {
-        let set = Self.firstBackupSet + Int64(index)
-        try await client.execute("add-fd", .object(["fdset-id": .integer(set)]), passing: file)
-        let node = JSONValue.object([
-            "driver": .string("file"), "node-name": .string(fileNode(index)), "filename": .string("/dev/fdset/\(set)"),
-            "cache": Self.targetCache,
-        ])
-        try await client.execute("blockdev-add", targetOptions(index, file: node))
-    }
-
-    private func targetOptions(_ index: Int, file: JSONValue) -> JSONValue {
-        .object([
-            "driver": .string("qcow2"), "node-name": .string(backups.target(index)), "cache": Self.targetCache,
-            "file": file,
-        ])
-    }
-
-    /// It is removed with its target, so its name must not have the prefix of ``backups``.
-    private func fileNode(_ index: Int) -> String { "file-\(backups.target(index))" }
 }

@@ -56,6 +56,20 @@ struct Qcow2Capture: DiskCapture {
         }
     }
 
+    /// Writes the captured ranges over a raw file.
+    func write(over target: String, on pool: BlockingPool) async throws {
+        let file = try await pool.run { SharedDescriptor(try openFile(target, [.writeOnly, .noFollow])) }
+        try await read(on: pool) { offset, count, bytes in
+            try await pool.run {
+                if let bytes { return try SparseFile.write(bytes, to: file.raw, at: offset) }
+                for done in stride(from: 0, to: count, by: Int(SparseFile.chunk)) {
+                    let zeros = [UInt8](repeating: 0, count: Int(min(count - done, SparseFile.chunk)))
+                    try SparseFile.write(zeros, to: file.raw, at: offset + done)
+                }
+            }
+        }
+    }
+
     /// Adjacent clusters that are all zeros, or all data at `source`.
     private struct Run {
         let offset: Int64

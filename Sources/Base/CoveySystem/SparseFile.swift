@@ -42,7 +42,9 @@ package enum SparseFile {
         let start = covey_next_data(file.raw, offset)
         if start < 0, errno == ENXIO { return nil }
         let end = start < 0 ? start : covey_next_hole(file.raw, start)
-        guard end > start else { throw SystemError("lseek", path) }
+        guard end >= 0 else { throw SystemError("lseek", path) }
+        // A writer has punched a hole between the two calls.
+        if end == start { return (start, []) }
         let bytes = try read(file.raw, at: start, count: Int(min(end - start, chunk)))
         return bytes.isEmpty ? nil : (start, bytes)
     }

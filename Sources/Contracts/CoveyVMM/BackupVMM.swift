@@ -11,6 +11,21 @@ package protocol DiskCapture: Sendable {
     ) async throws
 }
 
+/// A disk of a running guest that is to be copied.
+package struct DiskCopy: Sendable {
+    package let serial: String
+    /// The disk's file if that is raw, which lets the copy skip its holes; nil for any other disk.
+    package let rawFile: String?
+    /// The path of the copy.
+    package let path: String
+
+    package init(serial: String, rawFile: String? = nil, to path: String) {
+        self.serial = serial
+        self.rawFile = rawFile
+        self.path = path
+    }
+}
+
 /// A VMM that copies the disks of a running guest as they were at one instant.
 package protocol BackupVMM: RunningVMM {
     /// Captures disks into files in a directory, while the guest keeps running.
@@ -25,11 +40,11 @@ package protocol BackupVMM: RunningVMM {
 
     /// Copies disks to new sparse raw files, while the guest keeps running. It can run beside a capture.
     ///
-    /// - Parameters:
-    ///   - disks: Each disk's serial number, and the path of its copy. The copies are not synced.
-    ///   - progress: Gets the position in the disks and their total size, holes included.
+    /// The copies are not synced.
+    ///
+    /// - Parameter progress: Gets the position in the disks and their total size, holes included.
     func copy(
-        _ disks: [(serial: String, path: String)], progress: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
+        _ disks: [DiskCopy], progress: @escaping @Sendable (_ done: Int64, _ total: Int64) -> Void
     ) async throws
 
     /// Ends whatever an interrupted copy has left in the VMM. Idempotent.

@@ -1,6 +1,7 @@
 internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveyRepositories
+internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
@@ -155,17 +156,19 @@ final class DiskCopies: Sendable {
         let written = machine.spec.volumes.filter { !$0.readOnly }.compactMap(\.volumeID).filter(
             machine.status.volumes.contains)
         let others = copies.volumes.filter { !written.contains($0.key) }
-        var disks = written.compactMap { volume in copies.volumes[volume].map { (serial: volume.serial, path: $0) } }
-        if let root = copies.root { disks.append((DiskPlan.rootSerial, root)) }
+        var disks = copies.root.map { [DiskCopy(serial: DiskPlan.rootSerial, to: $0)] } ?? []
+        for (volume, path) in copies.volumes where written.contains(volume) {
+            disks.append(DiskCopy(serial: volume.serial, rawFile: try await idle.volumes.volume(volume).path, to: path))
+        }
         // A write of the guest fails if the old content of its block cannot be saved first.
         try await idle.requireRoom(for: copies, in: directory)
         guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
         if !run.state.isPaused { await flush(run, of: name) }
         copies.takenAt = node.clock.now()
-        do { if !disks.isEmpty { try await vmm.copy(disks, progress: progress) } } catch let error as CoveyError
+        do { if !disks.isEmpty { try await vmm.copy(disks, progress: progress) } } catch let error
             where !Task.isCancelled
         {
-            if error.code == .failure, try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
+            if try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
                 throw CoveyError.diskFull("the disks of vm \(name) cannot be copied")
             }
             throw CoveyError(

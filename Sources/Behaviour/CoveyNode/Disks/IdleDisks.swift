@@ -3,7 +3,6 @@ internal import CoveyRepositories
 internal import CoveyStorage
 internal import CoveySystem
 internal import CoveyVMM
-internal import Glibc
 
 /// Copies disks that no VMM writes to, and keeps writers away meanwhile.
 struct IdleDisks: Sendable {
@@ -23,7 +22,9 @@ struct IdleDisks: Sendable {
         guard !loans.isExclusive(id) else { return nil }
         return try await loans.lend(id) {
             let machine = try await machines.writer(id).load()
-            guard machine.status.phase.holdsNothing, machine.pendingFork == nil, machine.pendingMigration == nil else {
+            guard machine.status.phase.holdsNothing, machine.hasOwnDisk, machine.pendingFork == nil,
+                machine.pendingMigration == nil
+            else {
                 return nil
             }
             let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
@@ -53,14 +54,8 @@ struct IdleDisks: Sendable {
         let total = sources.reduce(0) { $0 + $1.source.size.bytes }
         var done: Int64 = 0
         for (source, target) in sources {
-            let file = try await node.pool.run {
-                let file = try openFile(target, [.writeOnly, .create, .exclusive])
-                try check("ftruncate", target) { ftruncate(file.raw, off_t(source.size.bytes)) }
-                return SharedDescriptor(file)
-            }
-            try await SparseFile.read(source.path, on: node.pool) { offset, bytes in
-                try await node.pool.run { try writeAll(file.raw, bytes, at: Int(offset), target) }
-                progress(done + offset, total)
+            try await SparseFile.copy(source.path, to: target, size: source.size.bytes, on: node.pool) {
+                progress(done + $0, total)
             }
             done += source.size.bytes
         }

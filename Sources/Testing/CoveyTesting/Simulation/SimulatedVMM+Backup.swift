@@ -34,7 +34,7 @@ extension SimulatedVMM: BackupVMM {
     package func abortCapture() {}
 
     package func copy(
-        _ disks: [(serial: String, path: String)], progress: @escaping @Sendable (Int64, Int64) -> Void
+        _ disks: [DiskCopy], progress: @escaping @Sendable (Int64, Int64) -> Void
     ) async throws {
         for (disk, capture) in zip(disks, try capture(disks.map(\.serial), in: "", isIncremental: false)) {
             let file = SharedDescriptor(try openFile(disk.path, [.writeOnly, .create, .exclusive]))
