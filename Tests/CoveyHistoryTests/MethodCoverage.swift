@@ -43,10 +43,7 @@ enum MethodCoverage {
         ),
         (
             "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
-            """
-            Backups/AddStore Backups/RemoveStore Backups/Create Backups/Schedule Backups/Restore Backups/Verify
-            Backups/Delete
-            """
+            "Backups/RemoveStore Backups/Restore Backups/Verify Backups/Delete"
         ),
         (
             "they need etcd members and the CA, which simulated hosts lack; LongClusterTests runs them",

@@ -16,6 +16,8 @@ struct DataLedger {
         var mayLackRecord = false
         /// When the last replica that was reported for a VM was taken.
         var replicaTime: Timestamp?
+        /// For a snapshot, the markers that its VM's volumes had. Those of a missing volume are unknown.
+        var volumes: [String: Set<String>] = [:]
     }
 
     private var resources: [String: Resource] = [:]
@@ -34,6 +36,10 @@ struct DataLedger {
         case .nothing: break
         case .creates(let name, let source):
             resources[name] = Resource(contents: DiskContents(source.map(allowed) ?? [""]))
+            for mount in source.flatMap(records.machine)?.spec.writableVolumes ?? [] {
+                let markers = allowed(mount.volume)
+                resources[name]?.volumes[mount.volume] = markers
+            }
         case .createsExpendable(let name, let source):
             expect(.creates(name, copying: source), in: records)
             resources[name]?.isExpendable = true
@@ -41,9 +47,9 @@ struct DataLedger {
             for name in records.byproducts + [name] { resources[name]?.isExpendable = true }
         case .deletes(let name): resources[name]?.isReleased = true
         case .reverts(let name, let snapshot):
-            let markers = allowed(snapshot)
             for disk in records.machine(name).map(records.disks)?.values ?? [:].values {
-                resources[disk]?.contents.admit(disk == name ? markers : nil)
+                let markers = disk == name ? allowed(snapshot) : resources[snapshot]?.volumes[disk]
+                resources[disk]?.contents.admit(markers)
             }
         }
     }

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveySystem
 
 /// A sequence of operator commands and faults, and how it ended.
 package struct History: Sendable, CustomStringConvertible {
@@ -102,6 +103,16 @@ package struct History: Sendable, CustomStringConvertible {
             let reply = try await state.perform(step)
             guard reply?.code == 0 else { throw CoveyError(.failure, "\(step) failed: \(reply?.error ?? "")") }
         }
+        if materials.isSimulated { try await addBackupStore(to: state.fleet) }
         try await state.check()
+    }
+
+    private static func addBackupStore(to fleet: any Fleet) async throws {
+        let password = "\(fleet.directory)/password"
+        try writeFileAtomically(password, Array("history".utf8))
+        let reply = try await fleet.covey(
+            ["backup", "store", "add", "store0", "\(fleet.directory)/store", "--password-file", password],
+            on: fleet.hosts[0])
+        guard reply.code == 0 else { throw CoveyError(.failure, "cannot add a backup store: \(reply.error)") }
     }
 }

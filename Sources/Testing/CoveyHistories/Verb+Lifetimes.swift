@@ -29,7 +29,7 @@ extension Verb {
         },
         Verb("snapshot schedule", 2, "Snapshots/Schedule") { draw in
             try draw.require(draw.records.machines.allSatisfy { $0.spec.snapshots == nil })
-            let name = try draw.machine(.running) { $0.spec.volumes.isEmpty }.metadata.name
+            let name = try draw.machine(.running).metadata.name
             return try draw.covey("snapshot schedule \(name) --every 1m --keep 1", .exposes(name))
         },
         Verb("snapshot schedule --off", 6, essential: true) { draw in

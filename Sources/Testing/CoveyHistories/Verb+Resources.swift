@@ -117,7 +117,8 @@ extension Verb {
         },
         Verb("volume snapshot", 2, "Volumes/Snapshot") { draw in
             try draw.require(draw.records.volumes.count < 4)
-            let (source, name) = (try draw.volume { $0.spec.attachments.isEmpty }.metadata.name, draw.name("vol"))
+            let source = try draw.volume().metadata.name
+            let name = draw.name("vol")
             return try draw.covey("volume snapshot \(source) \(name)", .creates(name, copying: source))
         },
         Verb("volume rm", 1, "Volumes/Delete") { draw in

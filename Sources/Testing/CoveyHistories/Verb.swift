@@ -25,5 +25,6 @@ package struct Verb: Sendable {
     }
 
     /// Everything that a history is made of.
-    package static let all = machines + copies + volumes + artifacts + lifetimes + nodes + overlaps + faults
+    package static let all = [machines, copies, volumes, backups, artifacts, lifetimes, nodes, overlaps, faults]
+        .flatMap(\.self)
 }
