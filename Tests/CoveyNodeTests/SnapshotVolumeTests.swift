@@ -99,6 +99,7 @@ private struct Database: Sendable {
             let phase = try await db.records.machines.get(db.id).status.phase
             let snapshot = try await db.take()
             #expect(try await db.records.machines.get(db.id).status.phase == phase)
+            #expect(rig.host.living(db.id).contains(where: \.cpusRun) == (phase == .running))
             #expect(snapshot.status.volumes.map(\.name) == ["data", "wal"])
             #expect((snapshot.status.memory == nil) == (state == "stopped"))
             #expect(try await db.records.volumes.list().items.count == 2)

@@ -58,7 +58,8 @@ struct SaveRollback {
     /// Resumes the guest in its VMM unless the VM is paused, and discards its own saved memory.
     func continueRun() async throws {
         reconnect()
-        if vm.run?.state.isPaused == true { vm.run?.link.pause(true) } else { try await resumeGuest() }
+        // The VMM is paused after every save, so only the phase tells whether the VM was before.
+        if try await vm.store.current().status.phase == .paused { vm.run?.link.pause(true) } else { try await resumeGuest() }
         try await saved.remove()
     }
 
