@@ -85,6 +85,24 @@ extension Pair {
         }
     }
 
+    @Test("a backup waits for a VM's first start, and is refused if none is wanted")
+    func firstStart() async throws {
+        try await Pair.with { pair in
+            try await pair.addStore()
+            await pair.a.kill()
+            func backUp(_ name: String, starts: Bool) async throws -> CoveyModel.Operation {
+                let machine = try await pair.a.create(name) { $0.wanted = starts ? .running : .stopped }.machine
+                return try await pair.a.repositories.backupRequests.create(
+                    BackupRequest(machine: machine.metadata.id, store: "s", scheduled: false), requestID: name)
+            }
+            let refusal = await #expect(throws: CoveyError.self) { try await backUp("idle", starts: false) }
+            #expect(refusal?.message == "vm idle has no disk yet")
+            let operation = try await backUp("new", starts: true)
+            try await pair.restartAgents()
+            try await pair.a.complete(operation)
+        }
+    }
+
     @Test(
         "an interrupted backup fails with a condition, and the next one removes its data",
         arguments: ["daemon", "store"])

@@ -91,7 +91,7 @@ struct ResticFailure: Error {
                 CoveyError(
                     .corrupt, "a file in \(store) is damaged or missing",
                     remedy: "use another backup, and examine the store: restic check --read-data")
-            case .other: CoveyError(.failure, "restic failed on \(store)")
+            case .other: CoveyError(.failure, "restic failed on \(store)", remedy: "check its location and its server")
             }
         error.resource = ResourceReference("backup store", name)
         let line = lines.first(where: { $0.hasPrefix("Fatal:") }) ?? lines.first

@@ -11,6 +11,12 @@ from pathlib import Path
 import asyncssh
 
 
+class FileServer(asyncssh.SFTPServer):
+    def exit(self):
+        """Reports an exit status as OpenSSH does. Without one, ssh exits with 255."""
+        self.channel.exit(0)
+
+
 async def pump(reader, writer):
     while data := await reader.read(1 << 16):
         writer.write(data)
@@ -36,7 +42,7 @@ async def sftp(port, directory):
     return await asyncssh.listen(
         "127.0.0.1", port, server_host_keys=[host],
         authorized_client_keys=asyncssh.import_authorized_keys(user.export_public_key().decode()),
-        sftp_factory=lambda channel: asyncssh.SFTPServer(channel, chroot=bytes(files)))
+        sftp_factory=lambda channel: FileServer(channel, chroot=bytes(files)))
 
 
 async def main(kind, port, argument):

@@ -78,7 +78,7 @@ struct LongBackupTests {
     private func startDatabase(_ covey: Covey) async throws {
         let root = try await SoftwareScope.root()
         _ = try await succeed(covey, ["image", "register", "pg", root, "--init", "none"])
-        _ = try await succeed(covey, ["network", "create", "shop", "--egress", "none"])
+        _ = try await succeed(covey, ["network", "create", "shop", "--egress", "closed"])
         _ = try await succeed(covey, ["volume", "create", "data", "--size", "100G"])
         let script = """
             [ -e $PGDATA ] || { chown postgres ${PGDATA%/*}; install -d -o postgres /wal; \
@@ -113,7 +113,7 @@ struct LongBackupTests {
         #expect(whole == ["t|t|t"])
         _ = try await succeed(
             covey, ["exec", "--user", "postgres", "db", "--", "pg_amcheck", "--install-missing", "-t", "t"])
-        #expect(try await succeed(covey, ["network", "inspect", "shop"]).text.contains("egress: none"))
+        #expect(try await succeed(covey, ["network", "inspect", "shop"]).text.contains("egress: closed"))
     }
 
     @Test("PostgreSQL under load is backed up to S3, and a new root restores every earlier commit")
@@ -137,7 +137,7 @@ struct LongBackupTests {
                     _ = try await succeed(covey, ["system", "bundle", "\(host.folder)/bundle"])
                     let shown =
                         try await runScript(
-                            #"cat "$1/daemon.log" "$1"/r/audit/*; tar -xOf "$1/bundle""#, host.folder
+                            #"cat "$1/daemon.log" "$1"/r/state/audit/*; tar -xOf "$1/bundle""#, host.folder
                         ).text
                         + succeed(covey, ["backup", "store", "ls", "-o", "json"]).text
                     #expect(
@@ -168,7 +168,8 @@ struct LongBackupTests {
             try await Servers.with(enter: ["/usr/bin/nsenter", "--net=/proc/\(pid)/ns/net", "--"]) { servers in
                 try await servers.startS3(on: cluster.c.address)
                 let add =
-                    ["backup", "store", "add", "offsite", "s3:http://\(cluster.c.address):9000/b"] + servers.s3Options
+                    ["backup", "store", "add", "offsite", "s3:http://\(cluster.c.address):9000/bucket"]
+                    + servers.s3Options
                 _ = try await succeed(covey, add)
                 try await a.succeed("vm", "set", "db", "--ha", "--replicate", "5s")
                 try await a.succeed("backup", "schedule", "db", "--every", "1m", "--keep", "1")
@@ -193,6 +194,20 @@ struct LongBackupTests {
                 #expect(try await succeed(single, ["backup", "restore", id]).error.contains("failover is off"))
                 try await expectRows(single, atLeast: count)
             }
+        }
+    }
+
+    @Test("a VM that has just been run is backed up, and its copy starts beside it without its port")
+    func besideOriginal() async throws {
+        try await TestHost.with(kernel: true, templates: false) { host in
+            try await host.succeed(
+                "backup", "store", "add", "s", "\(host.folder)/store", "--password-file", "/etc/hostname")
+            try await host.succeed(
+                "run", "-d", "--name", "web", "--claim-at-start", "-p", "18480:80", "busybox", "--", "httpd", "-f")
+            let id = try await host.succeed("backup", "create", "-q", "web", limit: Self.long).lines.joined()
+            let restored = try await host.succeed("backup", "restore", id, "--as", "copy", limit: Self.long)
+            #expect(restored.error.contains("its ports are not published (18480:80)"))
+            for name in ["web", "copy"] { #expect(try await host.inspect(name).status.phase == "running") }
         }
     }
 
@@ -222,7 +237,7 @@ struct LongBackupTests {
                 try await servers.startS3()
                 let relay = try await servers.start("relay", port: 9001, "9000")
                 _ = try await succeed(
-                    covey, ["backup", "store", "add", "s3", "s3:http://127.0.0.1:9001/b"] + servers.s3Options)
+                    covey, ["backup", "store", "add", "s3", "s3:http://127.0.0.1:9001/bucket"] + servers.s3Options)
                 try await host.succeed("volume", "create", "data", "--size", "256M")
                 try await host.succeed(
                     "vm", "create", "--name", "db", "--volume", "data:/data", "--disk", "64M", "busybox")
@@ -252,7 +267,8 @@ struct LongBackupTests {
                 try removeFile(filler)
 
                 let wrong = [
-                    "backup", "store", "add", "x", "s3:http://127.0.0.1:9001/b", "--password-file", "/etc/hostname",
+                    "backup", "store", "add", "x", "s3:http://127.0.0.1:9001/bucket", "--password-file",
+                    "/etc/hostname",
                 ]
                 expectFailure(
                     try await covey(wrong + servers.s3Options.suffix(2)), "password of backup store x is wrong")

@@ -55,7 +55,7 @@ extension TestHost {
             for name in try listFolder("\(root)/\(folder)")
             where ![".tasks", ".boot-templates", ".inventory"].contains(name) {
                 // These directories stay, and must be empty.
-                let isKept = [".layers", ".templates", ".snapshots", ".copies"].contains(name)
+                let isKept = [".layers", ".templates", ".snapshots", ".copies", ".disk-copies"].contains(name)
                 let files = isKept ? try listFolder("\(root)/\(folder)/\(name)").map { "\(name)/\($0)" } : [name]
                 found += files.filter { !Self.isTemplateGuest($0) }.map { "file \(folder)/\($0)" }
             }

@@ -91,12 +91,12 @@ extension VirtualMachine {
     /// Whether its root disk is its own, and no longer only its image or what it is being copied from.
     package var hasOwnDisk: Bool { !beginsAsCopy && (status.runGeneration > 0 || status.copiedFrom != nil) }
 
-    /// Errors: ``ErrorCode/conflict`` if it has nothing to back up.
+    /// Errors: ``ErrorCode/conflict`` if it has nothing to back up, and is not starting either.
     package func checkBackup() throws(CoveyError) {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         guard !spec.deleting else { throw CoveyError(.conflict, "vm \(name) is being deleted", resource: resource) }
-        guard hasOwnDisk else {
+        guard hasOwnDisk || spec.wanted != .stopped && status.phase.isBeginning else {
             throw CoveyError(
                 .conflict, "vm \(name) has no disk yet", remedy: "start it first: covey vm start \(name)",
                 resource: resource)

@@ -33,7 +33,8 @@ extension VirtualMachine {
             last.flatMap { $0 <= now ? $0.advanced(by: delay) : nil } ?? now
         }
         let regular = instant(schedule.every, after: status.backup?.scheduledAt)
-        return max(regular, instant(min(schedule.every, Self.backupRetryDelay), after: status.backup?.failedAt))
+        guard let failedAt = status.backup?.failedAt else { return regular }
+        return max(regular, instant(min(schedule.every, Self.backupRetryDelay), after: failedAt))
     }
 
     /// When it becomes overdue: two intervals after its last scheduled backup. Nil as ``nextBackup(at:)``.

@@ -61,10 +61,14 @@ package struct RestoredMachine: Sendable {
     package mutating func dropPorts(because reason: String) -> Bool {
         let ports = request.ports + request.clusterPorts
         guard !ports.isEmpty else { return false }
-        notes.append("its ports are not published (\(ports.map(\.description).joined(separator: ", "))): \(reason)")
+        note(unpublished: ports, because: reason)
         request.ports = []
         request.clusterPorts = []
         return true
+    }
+
+    package mutating func note(unpublished ports: [PublishedPort], because reason: String) {
+        notes.append("its ports are not published (\(ports.map(\.description).joined(separator: ", "))): \(reason)")
     }
 
     package mutating func note(_ text: String) { notes.append(text) }

@@ -395,6 +395,9 @@ package nonisolated struct Covey_V1_DeleteBackupRequest: Sendable {
 
   package var store: String = String()
 
+  /// For the logs. The cluster has no record of a backup, so a repeat fails with `not found`.
+  package var requestID: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1228,7 +1231,7 @@ nonisolated extension Covey_V1_GetBackupRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_DeleteBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteBackupRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0\u{1}store\0\u{3}request_id\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1239,6 +1242,7 @@ nonisolated extension Covey_V1_DeleteBackupRequest: SwiftProtobuf.Message, Swift
       case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.store) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       default: break
       }
     }
@@ -1254,6 +1258,9 @@ nonisolated extension Covey_V1_DeleteBackupRequest: SwiftProtobuf.Message, Swift
     if !self.store.isEmpty {
       try visitor.visitSingularStringField(value: self.store, fieldNumber: 3)
     }
+    if !self.requestID.isEmpty {
+      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1261,6 +1268,7 @@ nonisolated extension Covey_V1_DeleteBackupRequest: SwiftProtobuf.Message, Swift
     if lhs.tenant != rhs.tenant {return false}
     if lhs.name != rhs.name {return false}
     if lhs.store != rhs.store {return false}
+    if lhs.requestID != rhs.requestID {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

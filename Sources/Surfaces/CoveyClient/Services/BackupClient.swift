@@ -108,6 +108,7 @@ package struct BackupClient: ServiceClient {
     package func delete(_ id: String, in store: String = "") async throws -> Backup {
         let request = Covey_V1_DeleteBackupRequest.with {
             $0.tenant = tenant
+            $0.requestID = CoveyClient.requestID()
             $0.name = id
             $0.store = store
         }

@@ -143,7 +143,12 @@ struct BackupRestore: Sendable {
         }
         let created = try VirtualMachine(made.virtualMachine)
         undo.add { try await delete(created) }
-        return created
+        // A container is created with ports that are taken, but would not start.
+        let taken = created.spec.unclaimedPorts
+        guard !taken.isEmpty else { return created }
+        machine.note(unpublished: taken, because: "another VM has them")
+        _ = try await repositories.machines.updateSpec(created.metadata.id) { $0.unclaimedPorts = [] }
+        return try await repositories.machines.get(created.metadata.id)
     }
 
     private func delete(_ machine: VirtualMachine) async throws {

@@ -29,7 +29,7 @@ extension Covey_V1_ScheduleBackupsRequest: NamedMessage {}
 extension Covey_V1_ListBackupsRequest: TenantMessage {}
 extension Covey_V1_GetBackupRequest: TenantMessage {}
 extension Covey_V1_GetBackupRequest: NamedMessage {}
-extension Covey_V1_DeleteBackupRequest: TenantMessage {}
+extension Covey_V1_DeleteBackupRequest: MutationMessage {}
 extension Covey_V1_DeleteBackupRequest: NamedMessage {}
 extension Covey_V1_RestoreBackupRequest: TenantMessage {}
 extension Covey_V1_RestoreBackupRequest: NamedMessage {}
