@@ -9,7 +9,10 @@ internal import Testing
 @Suite("Etcd store", .serialized, .timeLimit(.minutes(30)))
 struct EtcdConformanceTests {
     private static let isLong = getenv("COVEY_SOAK") != nil
-    private static let checks = StoreConformance.checks.filter { !$0.movesClock }
+    /// The gate runs only random history 3, whose seed is the run's.
+    private static let checks = StoreConformance.checks.filter {
+        !$0.movesClock && (isLong || !$0.description.contains(#/^random history [^3]/#))
+    }
 
     /// What it is shown on.
     enum Setting: String, CaseIterable, Sendable {
