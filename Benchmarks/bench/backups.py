@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 from .daemon import Daemon
 from .figures import Figure, against
@@ -14,6 +15,14 @@ from .forks import longest_silence, timed
 LIMIT = 1800
 # The random data in the volume of the large backups.
 MEBIBYTES = 1024
+
+
+class FirstBackup(NamedTuple):
+    """A backup into an empty store, the daemon's peak resident memory, and the restic command of that store."""
+
+    seconds: float
+    peak_mebibytes: float
+    restic: list[str]
 
 
 def create_vm(daemon: Daemon, name: str, size: str, mebibytes: int) -> None:
@@ -37,13 +46,15 @@ def new_store(daemon: Daemon) -> list[str]:
     return ["restic", "--no-cache", "--quiet", "--repo", store, "--password-file", str(password)]
 
 
-def first_backup(daemon: Daemon, name: str) -> tuple[float, list[str]]:
-    """Its seconds, and the restic command of its store."""
+def first_backup(daemon: Daemon, name: str) -> FirstBackup:
     restic = new_store(daemon)
+    process = Path("/proc", str(daemon.process.pid))
+    (process / "clear_refs").write_text("5", encoding="ascii")
     milliseconds, _ = timed(daemon, "backup", "create", name, limit=LIMIT)
     # This waits for the daemon's own listing after the backup.
     daemon.run("backup", "ls")
-    return milliseconds / 1000, restic
+    peak = re.findall(r"VmHWM:\s+(\d+) kB", (process / "status").read_text(encoding="ascii"))
+    return FirstBackup(milliseconds / 1000, int(peak[0]) / 1024, restic)
 
 
 def restic_alone(daemon: Daemon, restic: list[str]) -> float:
@@ -59,26 +70,20 @@ def restic_alone(daemon: Daemon, restic: list[str]) -> float:
     return seconds
 
 
-def peak_memory(daemon: Daemon, name: str) -> float:
-    """The daemon's peak resident MiB during a backup."""
-    process = Path("/proc", str(daemon.process.pid))
-    (process / "clear_refs").write_text("5", encoding="ascii")
-    first_backup(daemon, name)
-    peak = re.findall(r"VmHWM:\s+(\d+) kB", (process / "status").read_text(encoding="ascii"))
-    return int(peak[0]) / 1024
-
-
 def backups(daemon: Daemon, rounds: int, programs: str) -> list[Figure]:
+    """covey backup create of a running VM: its time, the cost of holes, the daemon's memory and the guest's silence."""
     create_vm(daemon, "large", "2G", MEBIBYTES)
     create_vm(daemon, "small", "1G", 1)
     create_vm(daemon, "empty", "100G", 1)
     daemon.run("vm", "create", "--name", "plain", "--memory", "128M", "busybox")
     pairs: dict[str, list[tuple[float, float]]] = {"first": [], "empty": [], "memory": [], "silence": []}
     for number in range(rounds):
-        seconds, restic = first_backup(daemon, "large")
-        pairs["first"].append((seconds, restic_alone(daemon, restic)))
-        pairs["empty"].append((first_backup(daemon, "empty")[0], first_backup(daemon, "small")[0]))
-        pairs["memory"].append((peak_memory(daemon, "large"), peak_memory(daemon, "small")))
+        empty = first_backup(daemon, "empty")
+        small = first_backup(daemon, "small")
+        large = first_backup(daemon, "large")
+        pairs["first"].append((large.seconds, restic_alone(daemon, large.restic)))
+        pairs["empty"].append((empty.seconds, small.seconds))
+        pairs["memory"].append((large.peak_mebibytes, small.peak_mebibytes))
         during_backup = longest_silence(daemon, "large", "backup", "create", "large")
         daemon.run("backup", "ls")
         during_snapshot = longest_silence(daemon, "plain", "snapshot", "create", "plain", f"s{number}")
