@@ -46,8 +46,8 @@ final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
         }
         let (now, uptime) = (vm.clock.now(), vm.clock.uptime())
         guard now < instant else {
-            // It expired after the planner ran.
-            if !isRefused { vm.post(Reconcile()) }
+            // It expired after the planner ran. A save or live migration postpones that, and wakes the worker when it ends.
+            if !isRefused, vm.run?.state.isSaving != true { vm.post(Reconcile()) }
             return
         }
         let left = instant.since(now)
