@@ -48,6 +48,7 @@ def new_store(daemon: Daemon) -> list[str]:
 
 def first_backup(daemon: Daemon, name: str) -> FirstBackup:
     restic = new_store(daemon)
+    assert daemon.process is not None
     process = Path("/proc", str(daemon.process.pid))
     (process / "clear_refs").write_text("5", encoding="ascii")
     milliseconds, _ = timed(daemon, "backup", "create", name, limit=LIMIT)

@@ -112,16 +112,17 @@ import Testing
             for next in inner { walk(next, path + [next._commandName]) }
         }
         walk(RootCommand.self, [])
+        let nested = [["cluster", "token"], ["backup", "store"]]
         let known = Set(
             Self.verbs.map { words in
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
-                    "role", "task", "docker", "e2b",
+                    "role", "task", "docker", "e2b", "backup",
                 ]
                 .contains(
                     words[0])
-                    ? words.prefix(words.starts(with: ["cluster", "token"]) ? 3 : 2).joined(separator: " ") : words[0]
+                    ? words.prefix(nested.contains(Array(words.prefix(2))) ? 3 : 2).joined(separator: " ") : words[0]
             })
         #expect(found == known)
     }

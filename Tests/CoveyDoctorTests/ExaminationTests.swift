@@ -42,6 +42,7 @@ private final class PaperHost {
         try install("mke2fs", saying: "mke2fs 1.47.0 (5-Feb-2023)")
         try install("nft", saying: "nftables v1.0.6 (Lester Gooch #5)")
         try install("etcd", saying: "etcd Version: 3.4.23")
+        try install("restic", saying: "restic 0.14.0 compiled with go1.19.8 on linux/amd64")
         for program in [root.guardProgram, root.guestProgram] { try write(program, "", mode: 0o755) }
         for folder in [root.state, root.machines] { try makeFolder(place + folder, mode: 0o700) }
         try write("/srv/config.yaml", "", mode: 0o600)
@@ -169,6 +170,7 @@ private struct Case: CustomTestStringConvertible, Sendable {
             },
             Case("disk.state", .warning, "mount proc") { try $0.remove("/proc/self/mountinfo") },
             Case("tool.nft", .failure, "0.9.1 or later") { try $0.install("nft", saying: "nftables v0.8.8 (Old)") },
+            Case("tool.restic", .warning, "0.14 or later") { try $0.install("restic", saying: "restic 0.12.1") },
             Case("tool.etcd", .failure, "3.4 or later") { try $0.install("etcd", saying: "etcd Version: 3.3.25") },
             Case("etcd.service", .warning, "systemctl disable --now etcd") { host in
                 host.root.memberPort = 2379
@@ -200,6 +202,7 @@ private struct Case: CustomTestStringConvertible, Sendable {
             ("mke2fs", "e2fsprogs", true), ("debugfs", "e2fsprogs", true), ("depmod", "kmod", true),
             ("unshare", "util-linux", true), ("apt-get", "apt", false), ("mmdebstrap", "mmdebstrap", false),
             ("busybox", "busybox-static", false), ("nft", "nftables", true), ("etcd", "etcd-server", true),
+            ("restic", "restic", false),
         ].map { name, package, isNeeded in
             Case("tool.\(name)", isNeeded ? .failure : .warning, "apt-get install \(package)") {
                 try $0.remove("/usr/bin/\(name)")

@@ -22,7 +22,8 @@ final class SimulatedEtcd: Sendable {
         try votes.withLock { votes in
             let rest = votes.filter { $0.key != member }
             guard rest.values.count(where: \.self) * 2 > rest.count else {
-                throw CoveyError(.conflict, "removing \(member) would cost the quorum", remedy: "start the other voters")
+                throw CoveyError(
+                    .conflict, "removing \(member) would cost the quorum", remedy: "start the other voters")
             }
             votes = rest
         }

@@ -39,7 +39,7 @@ struct FormatTests {
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
         ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
         ["context", "ls"], ["auth", "whoami"], ["auth", "can-i", "vm:create"], ["auth", "ca"], ["role", "ls"],
-        ["token", "ls"], ["task", "ls"],
+        ["token", "ls"], ["task", "ls"], ["backup", "ls"], ["backup", "store", "ls"],
     ]
 
     /// What changes something, in this order; F stands for the format's name.
@@ -78,7 +78,9 @@ struct FormatTests {
         "cluster leave", "cluster status", "cluster backup", "cluster restore", "cluster set-address",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
         "node rm", "login", "ui", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
-        "auth exchange", "build", "image push", "docker env", "e2b env", "mcp",
+        "auth exchange", "build", "image push", "docker env", "e2b env", "mcp", "volume export", "volume import",
+        "backup store add", "backup store rm", "backup create", "backup schedule", "backup inspect", "backup verify",
+        "backup restore", "backup rm",
     ]
 
     @Test("every verb is walked, here or elsewhere")
@@ -119,8 +121,9 @@ struct FormatTests {
     private static func verb(_ arguments: [String]) -> String {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
-            "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task",
+            "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup",
         ]
+        if arguments.starts(with: ["backup", "store"]) { return arguments.prefix(3).joined(separator: " ") }
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }
         return arguments.prefix(2) == ["exec", "ls"] ? "exec ls" : arguments[0]
     }

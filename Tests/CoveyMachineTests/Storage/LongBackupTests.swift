@@ -208,6 +208,8 @@ struct LongBackupTests {
             let restored = try await host.succeed("backup", "restore", id, "--as", "copy", limit: Self.long)
             #expect(restored.error.contains("its ports are not published (18480:80)"))
             for name in ["web", "copy"] { #expect(try await host.inspect(name).status.phase == "running") }
+            #expect(try await host.succeed("backup", "inspect", id, "-o", "json").text.contains(#""rootDisk""#))
+            #expect(try await host.succeed("backup", "store", "rm", "s").lines == ["s"])
         }
     }
 

@@ -59,7 +59,11 @@ struct SaveRollback {
     func continueRun() async throws {
         reconnect()
         // The VMM is paused after every save, so only the phase tells whether the VM was before.
-        if try await vm.store.current().status.phase == .paused { vm.run?.link.pause(true) } else { try await resumeGuest() }
+        if try await vm.store.current().status.phase == .paused {
+            vm.run?.link.pause(true)
+        } else {
+            try await resumeGuest()
+        }
         try await saved.remove()
     }
 
