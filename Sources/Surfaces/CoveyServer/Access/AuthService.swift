@@ -61,7 +61,8 @@ struct AuthService: Covey_V1_Auth.SimpleServiceProtocol, APIService {
     func listPermissions(request: Covey_V1_ListPermissionsRequest, context call: ServerContext) throws
         -> Covey_V1_ListPermissionsResponse
     {
-        let (tenant, all) = (try Tenant(named: request.tenant), Set(MethodRule.clusterAdmin.permissions).sorted())
+        let tenant = try Tenant(named: request.tenant)
+        let all = Permission.Kind.allCases.flatMap { kind in kind.verbs.map { Permission(kind, $0) } }.sorted()
         func held(in tenant: Tenant?) -> [String] { all.filter { Caller.acting.may($0, in: tenant) }.map { "\($0)" } }
         return .with { ($0.items, $0.cluster) = (held(in: tenant), held(in: nil)) }
     }
