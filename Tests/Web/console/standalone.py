@@ -194,6 +194,8 @@ class Standalone(BrowserTest):
         covey("backup", "create", "saved", check=False)
         console.page.reload()
         expect(console.main).to_contain_text("the last backup failed: backup store local has no repository")
+        # The list fails too, since its only store has lost its repository.
+        console.allow_errors("status of 404")
 
     def test_an_administrator_acts_on_the_vms_of_all_tenants(self) -> None:
         covey("kernel", "share")
