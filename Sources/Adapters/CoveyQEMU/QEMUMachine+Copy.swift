@@ -67,7 +67,7 @@ extension QEMUMachine {
     func finishCopy(_ started: StartedCopy, progress: @escaping @Sendable (Int64, Int64) -> Void) async throws {
         var done: Int64 = 0
         for copy in started.raw {
-            try await SparseFile.copy(copy.source, to: copy.target, size: copy.overwritten.size, on: pool) {
+            try await SparseFile.copy(copy.source, to: copy.target, size: copy.overwritten.size, on: pool) { [done] in
                 progress(done &+ $0, started.total)
             }
             done &+= copy.overwritten.size

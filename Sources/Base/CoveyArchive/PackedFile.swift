@@ -35,4 +35,12 @@ package final class PackedFile: Sendable {
         bytes.removeLast(bytes.count - got)
         return bytes
     }
+
+    /// Like ``read(at:limit:)``, into a pipe and without a copy. Returns the number of bytes.
+    package func send(to pipe: Int32, from place: Int64, limit: Int64) throws -> Int64 {
+        var offset = off_t(place)
+        let count = try check("sendfile", path) { sendfile(pipe, file.raw, &offset, Int(limit)) }
+        guard count > 0 else { throw CoveyError(.conflict, "\(path) was truncated while being read") }
+        return Int64(count)
+    }
 }

@@ -32,10 +32,10 @@ struct BackupArchive: Sendable {
             for piece in file.entry.data {
                 var offset = piece.offset
                 while offset < piece.offset + piece.length {
-                    let bytes = try file.read(at: offset, limit: min(Self.chunk, piece.offset + piece.length - offset))
-                    try writeAll(pipe, bytes)
-                    offset += Int64(bytes.count)
-                    done += Int64(bytes.count)
+                    let limit = min(Self.chunk, piece.offset + piece.length - offset)
+                    let count = try file.send(to: pipe, from: offset, limit: limit)
+                    offset += count
+                    done += count
                     progress(done)
                 }
             }

@@ -54,7 +54,7 @@ struct IdleDisks: Sendable {
         let total = sources.reduce(0) { $0 + $1.source.size.bytes }
         var done: Int64 = 0
         for (source, target) in sources {
-            try await SparseFile.copy(source.path, to: target, size: source.size.bytes, on: node.pool) {
+            try await SparseFile.copy(source.path, to: target, size: source.size.bytes, on: node.pool) { [done] in
                 progress(done + $0, total)
             }
             done += source.size.bytes

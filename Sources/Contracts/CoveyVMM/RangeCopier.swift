@@ -1,0 +1,67 @@
+internal import CoveyModel
+package import CoveySystem
+internal import Glibc
+
+/// Copies ranges between files through one buffer. All calls block.
+package struct RangeCopier {
+    /// What happens to zeros.
+    package enum Zeros: Hashable, Sendable {
+        case written
+        /// Blocks of this many bytes that have only zeros are not written, for a target that has holes there.
+        case skipped(block: Int)
+    }
+
+    private let target: Int32
+    private let subject: String
+    private let cancellation: Cancellation
+    private var buffer = [UInt8](repeating: 0, count: 1 << 20)
+
+    /// - Parameter subject: Names the data in errors.
+    package init(to target: Int32, _ subject: String, _ cancellation: Cancellation) {
+        self.target = target
+        self.subject = subject
+        self.cancellation = cancellation
+    }
+
+    /// Copies a file's data below `end` to the same offsets, without its holes.
+    ///
+    /// - Parameter progress: Gets the position in the file.
+    package mutating func copyData(
+        of source: Int32, upTo end: Int, zeros: Zeros, progress: (Int) -> Void = { _ in }
+    ) throws {
+        var position = 0
+        while let data = try SparseFile.nextData(in: source, from: position), data.lowerBound < end {
+            position = min(data.upperBound, end)
+            for start in stride(from: data.lowerBound, to: position, by: buffer.count) {
+                try copy(start..<min(start + buffer.count, position), of: source, to: start, zeros: zeros)
+                progress(start)
+            }
+        }
+    }
+
+    /// Errors: ``ErrorCode/corrupt`` if the source ends within the range.
+    package mutating func copy(_ range: Range<Int>, of source: Int32, to offset: Int, zeros: Zeros) throws {
+        var done = 0
+        while done < range.count {
+            try cancellation.check()
+            let wanted = min(buffer.count, range.count - done)
+            let count = try check("pread", subject) { pread(source, &buffer, wanted, range.lowerBound + done) }
+            guard count > 0 else { throw CoveyError(.corrupt, "\(subject) is truncated") }
+            try buffer.withUnsafeBytes { try write(.init(rebasing: $0[..<count]), at: offset + done, zeros) }
+            done += count
+        }
+    }
+
+    private func write(_ bytes: UnsafeRawBufferPointer, at offset: Int, _ zeros: Zeros) throws {
+        var start = 0
+        if case .skipped(let size) = zeros, let base = bytes.baseAddress {
+            for block in stride(from: 0, to: bytes.count, by: size) {
+                let end = min(block + size, bytes.count)
+                guard bytes[block] == 0, memcmp(base + block, base + block + 1, end - block - 1) == 0 else { continue }
+                try writeAll(target, .init(rebasing: bytes[start..<block]), at: offset + start, subject)
+                start = end
+            }
+        }
+        try writeAll(target, .init(rebasing: bytes[start...]), at: offset + start, subject)
+    }
+}
