@@ -11,10 +11,10 @@ extension Operator {
         try await awaitRecovery()
         try await check()
         for pool in records.pools {
-            _ = try await fleet.covey(["pool", "rm", pool.metadata.name], on: records.members[0])
+            try await deliver(["pool", "rm", pool.metadata.name])
         }
         for machine in records.machines where machine.spec.snapshots != nil {
-            _ = try await fleet.covey(["snapshot", "schedule", machine.metadata.name, "--off"], on: records.members[0])
+            try await deliver(["snapshot", "schedule", machine.metadata.name, "--off"])
         }
         for node in records.members { try await succeed("node", "set", node, "--overcommit", "memory=1") }
         for node in records.nodes where node.spec.cordoned { try await succeed("node", "uncordon", node.metadata.name) }
@@ -23,8 +23,10 @@ extension Operator {
             try await succeed("vm", machine.status.phase == .paused ? "resume" : "start", machine.metadata.name)
         }
         try await check()
+        for machine in records.machines where machine.spec.protected {
+            try await deliver(["vm", "protect", "--off", machine.metadata.name])
+        }
         let doomed = [
-            (["vm", "protect", "--off"], records.machines.filter(\.spec.protected).map(\.metadata.name)),
             (["vm", "rm", "-f"], records.machines.map(\.metadata.name)),
             (["snapshot", "rm"], records.snapshots.map(\.metadata.name)),
             (["volume", "rm"], records.volumes.map(\.metadata.name)),
@@ -70,6 +72,16 @@ extension Operator {
         let kernel = records.kernels.first { $0.metadata.id == machine.spec.kernelID }?.metadata.name
         let parts = [image, kernel, machine.metadata.name] + machine.spec.volumes.map(\.volume)
         return parts.allSatisfy { $0.map(ledger.isOwed) == true }
+    }
+
+    /// Repeats a command until it reaches its node. A daemon that has just started listens, and is reconnected to, on real time.
+    private mutating func deliver(_ words: [String]) async throws {
+        try await eventually { me in
+            let reply = try await me.fleet.covey(words, on: me.records.members[0])
+            let unavailable: Int32 = 5
+            guard reply.code == unavailable else { return }
+            throw Violation(.recovers, "covey \(words.joined(separator: " ")) fails: \(reply.error)")
+        }
     }
 
     private mutating func succeed(_ words: String...) async throws {
