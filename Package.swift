@@ -82,7 +82,7 @@ func tests(
     .testTarget(
         name: name, dependencies: dependencies, exclude: exclude, resources: resources, swiftSettings: strict,
         // Every change links the test bundle again, for which gold takes a minute.
-        linkerSettings: [.unsafeFlags(["-use-ld=lld"])] + writesProfile)
+        linkerSettings: [.unsafeFlags(["-use-ld=lld"]), .linkedLibrary("archive")] + writesProfile)
 }
 
 // Arrows point down only; scripts/check-direction refuses any other edge.
@@ -91,7 +91,7 @@ let base: [Target] = [
         name: "CCovey",
         cSettings: [.define("_GNU_SOURCE"), .enableWarning("all"), .treatAllWarnings(as: .error)]
     ),
-    .target(name: "CArchive", linkerSettings: [.linkedLibrary("archive"), .linkedLibrary("z")]),
+    .target(name: "CArchive", linkerSettings: [.linkedLibrary("z")]),
     .target(name: "CDescriptors"),
     .target(name: "CResources", exclude: ["console", "interpreter"]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.

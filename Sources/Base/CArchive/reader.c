@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <archive.h>
 #include <archive_entry.h>
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/audit.h>
@@ -34,15 +35,26 @@ struct record {
     int64_t kind, length, values[14];
 };
 
-static const struct {
-    const char *name;
+// libarchive is loaded here and not linked: with its nine libraries, it would slow down every start of the CLI.
+#define LIBRARY "libarchive.so.13"
+#define FUNCTIONS(X) \
+    X(entry_filetype) X(entry_gid) X(entry_hardlink) X(entry_mtime) X(entry_mtime_nsec) X(entry_pathname) \
+    X(entry_perm) X(entry_rdevmajor) X(entry_rdevminor) X(entry_size) X(entry_symlink) X(entry_uid) \
+    X(entry_xattr_next) X(entry_xattr_reset) X(error_string) X(filter_count) X(read_data_block) X(read_new) \
+    X(read_next_header) X(read_open) X(set_error)
+
+#define DECLARE(name) __typeof__(archive_##name) *name;
+static struct {
+    FUNCTIONS(DECLARE)
+} lib;
+
+static struct {
+    const char *name, *symbol;
     int (*enable)(struct archive *);
 } features[] = {
-    {"gzip", archive_read_support_filter_gzip}, {"lz4", archive_read_support_filter_lz4},
-    {"xz", archive_read_support_filter_xz},     {"zstd", archive_read_support_filter_zstd},
-    {"ar", archive_read_support_format_ar},     {"cpio", archive_read_support_format_cpio},
-    {"raw", archive_read_support_format_raw},   {"empty", archive_read_support_format_empty},
-    {"tar", archive_read_support_format_tar},
+#define FEATURE(kind, name) {#name, "archive_read_support_" #kind "_" #name, NULL}
+    FEATURE(filter, gzip), FEATURE(filter, lz4), FEATURE(filter, xz),    FEATURE(filter, zstd), FEATURE(format, ar),
+    FEATURE(format, cpio), FEATURE(format, raw), FEATURE(format, empty), FEATURE(format, tar),
 };
 
 static void put(const void *bytes, size_t size) {
@@ -62,10 +74,24 @@ static _Noreturn void finish(enum kind kind, const char *message) {
     _exit(fflush(stdout) != 0);
 }
 
+static void *find(void *library, const char *symbol) {
+    void *function = library ? dlsym(library, symbol) : NULL;
+    if (function == NULL) finish(UNSUPPORTED, LIBRARY);
+    return function;
+}
+
+static void load_library(void) {
+    void *library = dlopen(LIBRARY, RTLD_NOW);
+#define LOAD(name) lib.name = find(library, "archive_" #name);
+    FUNCTIONS(LOAD)
+    for (size_t index = 0; index < sizeof features / sizeof *features; index++)
+        features[index].enable = find(library, features[index].symbol);
+}
+
 // Returns false at the end of the archive or of an entry's data.
 static bool require(struct archive *archive, int status) {
     if (status == ARCHIVE_EOF) return false;
-    if (status != ARCHIVE_OK && status != ARCHIVE_WARN) finish(DAMAGED, archive_error_string(archive));
+    if (status != ARCHIVE_OK && status != ARCHIVE_WARN) finish(DAMAGED, lib.error_string(archive));
     return true;
 }
 
@@ -92,27 +118,27 @@ static la_ssize_t read_input(struct archive *archive, void *context, const void 
     (void)context;
     *bytes = buffer;
     ssize_t count = TEMP_FAILURE_RETRY(read(STDIN_FILENO, buffer, sizeof buffer));
-    if (count < 0) archive_set_error(archive, errno, "%s", strerror(errno));
+    if (count < 0) lib.set_error(archive, errno, "%s", strerror(errno));
     return count;
 }
 
 static void send_header(struct archive *archive, struct archive_entry *entry) {
-    const char *path = archive_entry_pathname(entry), *hard_link = archive_entry_hardlink(entry);
-    const char *link = hard_link ? hard_link : archive_entry_symlink(entry);
+    const char *path = lib.entry_pathname(entry), *hard_link = lib.entry_hardlink(entry);
+    const char *link = hard_link ? hard_link : lib.entry_symlink(entry);
     if (path == NULL) finish(DAMAGED, "an entry has no name");
     struct record record = {
         .kind = ENTRY,
         .values = {
-            (int64_t)strlen(path), hard_link != NULL, archive_entry_filetype(entry), archive_entry_perm(entry),
-            archive_entry_uid(entry), archive_entry_gid(entry), archive_entry_size(entry), archive_entry_mtime(entry),
-            archive_entry_mtime_nsec(entry), (int64_t)archive_entry_rdevmajor(entry),
-            (int64_t)archive_entry_rdevminor(entry), archive_filter_count(archive) - 1,
-            archive_entry_xattr_reset(entry)}};
+            (int64_t)strlen(path), hard_link != NULL, lib.entry_filetype(entry), lib.entry_perm(entry),
+            lib.entry_uid(entry), lib.entry_gid(entry), lib.entry_size(entry), lib.entry_mtime(entry),
+            lib.entry_mtime_nsec(entry), (int64_t)lib.entry_rdevmajor(entry),
+            (int64_t)lib.entry_rdevminor(entry), lib.filter_count(archive) - 1,
+            lib.entry_xattr_reset(entry)}};
     send_record(record, path, link, link ? strlen(link) : 0);
     const char *name;
     const void *value;
     size_t size;
-    while (archive_entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK)
+    while (lib.entry_xattr_next(entry, &name, &value, &size) == ARCHIVE_OK)
         send_record((struct record){.kind = ATTRIBUTE, .values = {(int64_t)strlen(name)}}, name, value, size);
 }
 
@@ -120,7 +146,7 @@ static void send_data(struct archive *archive) {
     const void *bytes;
     size_t size;
     la_int64_t offset;
-    while (require(archive, archive_read_data_block(archive, &bytes, &size, &offset)))
+    while (require(archive, lib.read_data_block(archive, &bytes, &size, &offset)))
         for (size_t done = 0; done < size; done += PIECE) {
             struct record record = {.kind = DATA, .values = {(int64_t)((uint64_t)offset + done)}};
             send_record(record, "", (const char *)bytes + done, size - done < PIECE ? size - done : PIECE);
@@ -133,19 +159,20 @@ void covey_read_archive(char **arguments) {
     setvbuf(stdout, output, _IOFBF, sizeof output);
     // Only saves context switches, so a failure does not matter.
     fcntl(STDOUT_FILENO, F_SETPIPE_SZ, 1 << 20);
+    load_library();
     if (covey_drop_privileges(false) < 0 || prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) < 0 ||
         prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0 || filter_calls() < 0)
         finish(UNCONFINED, strerror(errno));
-    struct archive *archive = archive_read_new();
+    struct archive *archive = lib.read_new();
     if (archive == NULL) finish(UNCONFINED, strerror(ENOMEM));
     for (; *arguments != NULL; arguments++)
         for (size_t index = 0; index < sizeof features / sizeof *features; index++)
             // A warning means that libarchive would run an external command.
             if (strcmp(*arguments, features[index].name) == 0 && features[index].enable(archive) != ARCHIVE_OK)
                 finish(UNSUPPORTED, *arguments);
-    require(archive, archive_read_open(archive, NULL, NULL, read_input, NULL));
+    require(archive, lib.read_open(archive, NULL, NULL, read_input, NULL));
     struct archive_entry *entry;
-    while (require(archive, archive_read_next_header(archive, &entry))) {
+    while (require(archive, lib.read_next_header(archive, &entry))) {
         send_header(archive, entry);
         send_data(archive);
     }

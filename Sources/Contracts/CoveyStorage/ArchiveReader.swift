@@ -135,7 +135,8 @@ package final class ArchiveReader {
         case .damaged: throw damaged(text)
         case .unsupported:
             throw CoveyError(
-                .unsupported, "this libarchive was built without \(text)", remedy: "run: apt-get install libarchive13")
+                .unsupported, "libarchive is missing or incomplete: \(text) is not available",
+                remedy: "run: apt-get install libarchive13")
         case .unconfined:
             throw CoveyError(
                 .unavailable, "the archive parser cannot enter its sandbox: \(text)",

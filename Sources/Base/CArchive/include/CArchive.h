@@ -1,4 +1,4 @@
-// The part of libarchive that Covey uses, declared without a system header. archive.h includes <sys/stat.h> and
+// The part of libarchive that tests use, declared without a system header. archive.h includes <sys/stat.h> and
 // <time.h>, and a module that holds those claims `stat` and `timespec` for itself in some orders of compilation:
 // files that import Glibc then do not build. archive.c compares these lines with libarchive's own.
 //
