@@ -10,11 +10,13 @@ package struct GuardDescription: Hashable, Sendable {
     package var processID: Int32
     /// How often it has replaced itself by exec.
     package var replacements: Int
+    let hasJails: Bool
 
     init(_ facts: GuardFacts) {
         version = facts.programVersion
         processID = facts.pid
         replacements = Int(facts.replacements)
+        hasJails = facts.hasJails
     }
 }
 
@@ -33,6 +35,7 @@ extension GuardSpawn {
         milliCPUs = request.limits.cpus.map { Int32(min(max($0, 0), 1_000_000) * 1000) }
         openFiles = request.limits.openFiles.map { Int32(clamping: $0) }
         serving = request.serving
+        jail = request.jail
     }
 }
 

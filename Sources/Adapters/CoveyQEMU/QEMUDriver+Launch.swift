@@ -107,15 +107,16 @@ extension QEMUDriver {
         let stream = try await ByteStream.connect(to: plan.controlSocket, reactor: reactor)
         let command = QEMUCommandLine(binary: binary, plan: plan, numbers: numbers, hostTSC: tsc)
         let groups = plan.accelerator == .kvm ? try await pool.run { KVMDevice.probe().groups } : []
-        let request = SpawnRequest(
+        var request = SpawnRequest(
             name: plan.processName, arguments: command.arguments, user: plan.user, groups: groups,
             descriptors: files.descriptors,
             console: ConsoleLog(number: numbers.console, path: plan.consoleLog, limit: plan.consoleLimit),
             errorLog: plan.errorLog, limits: Self.limits(plan))
+        request.jail = Self.jail(binary, plan)
         let name = plan.processName
         undo.add { [self] in try await processes.remove(name) }
         do {
-            let process = try await withDeadline(deadlines.supervisor, "starting QEMU") { [supervisor] in
+            let process = try await withDeadline(deadlines.supervisor, "starting QEMU") { [supervisor, request] in
                 try await supervisor.spawn(request)
             }
             return (process, stream, command, files.state)
@@ -124,6 +125,14 @@ extension QEMUDriver {
             undo.dropLast()
             throw error
         }
+    }
+
+    /// Only the distribution's QEMU is jailed: another build, or a wrapper, may need any file of the host.
+    static func jail(_ binary: String, _ plan: LaunchPlan) -> Jail? {
+        guard parentFolder(binary) == "/usr/bin" else { return nil }
+        let devices = ["/dev/null", "/dev/urandom"] + (plan.accelerator == .kvm ? ["/dev/kvm"] : [])
+        let own = [binary, "/usr/share/qemu", "/usr/share/seabios"]
+        return Jail(mounts: Jail.libraries + (own + devices).map { Jail.Mount($0) })
     }
 
     /// The guest's memory counts as QEMU's, and so do its translation cache, heap and the page tables of both.

@@ -96,3 +96,20 @@ int covey_mapper_load(int control, const char *name, const struct covey_mapped_t
 int covey_punch_hole(int file, int64_t offset, int64_t length) {
     return fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, length);
 }
+
+int covey_mapper_first_target(int control, const char *name, struct covey_mapped_target *target) {
+    struct {
+        struct dm_ioctl head;
+        struct dm_target_spec spec;
+        char parameters[1024];
+    } request = {0};
+    prepare(&request.head, sizeof request, name);
+    request.head.flags = DM_STATUS_TABLE_FLAG;
+    if (ioctl(control, DM_TABLE_STATUS, &request) != 0) return -1;
+    *target = (struct covey_mapped_target){.length = request.spec.length};
+    memcpy(target->type, request.spec.target_type, sizeof target->type - 1);
+    memcpy(target->parameters, request.parameters, sizeof target->parameters - 1);
+    return 0;
+}
+
+int covey_scan_partitions(int device) { return ioctl(device, BLKRRPART); }

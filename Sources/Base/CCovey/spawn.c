@@ -26,6 +26,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "covey_jail.h"
+
 #define STACK_SIZE (64 * 1024)
 #define KERNEL_SIGNAL_COUNT 64
 // For the opening of a folder, and then for the end of a process that was killed over it.
@@ -264,6 +266,8 @@ static int enter(void *argument) {
         STAGE(FOLDER_MOUNT, mount_folder(request, folder));
         STAGE(NAMESPACE, enter_namespace(request));
     }
+    int is_jailed = (request->flags & COVEY_SPAWN_JAIL) != 0;
+    if (is_jailed) STAGE(JAIL, covey_enter_jail(request->mounts));
     STAGE(DESCRIPTORS, place_descriptors(request));
     child->stage = COVEY_STAGE_DIRECTORY;
     if (syscall(SYS_chdir, request->directory) < 0) {
@@ -273,6 +277,7 @@ static int enter(void *argument) {
     STAGE(SESSION, reset_signals());
     if (request->flags & COVEY_SPAWN_CONFINE) STAGE(PRIVILEGES, drop_privileges(request));
     if (request->flags & COVEY_SPAWN_SERVE) STAGE(PRIVILEGES, filter_calls());
+    if (is_jailed && request->tap_channel >= 0) STAGE(TAPS, covey_delegate_taps(request->tap_channel));
     STAGE(EXEC, execute(request));
 fail:
     syscall(SYS_exit_group, 127);
@@ -342,6 +347,7 @@ int covey_spawn(const struct covey_spawn *request, pid_t *pid, int *pidfd, int *
     *child = (struct child){.request = request, .is_here = serves};
     int flags = CLONE_VM | CLONE_PIDFD | SIGCHLD | (serves ? CLONE_CHILD_CLEARTID : CLONE_VFORK);
     if (request->flags & COVEY_SPAWN_ISOLATE) flags |= CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS;
+    if (request->flags & COVEY_SPAWN_JAIL) flags |= CLONE_NEWNS | CLONE_NEWPID;
     // No handler of ours may run in the child, on our memory.
     sigset_t all, before;
     sigfillset(&all);

@@ -8,7 +8,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-static int attach(int tap, const char *name) {
+static int attach(int tap, const char *name, int may_be_new) {
     struct ifreq request;
     memset(&request, 0, sizeof request);
     if (strlen(name) >= sizeof request.ifr_name) {
@@ -18,17 +18,21 @@ static int attach(int tap, const char *name) {
     strcpy(request.ifr_name, name);
     request.ifr_flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR;
     if (ioctl(tap, TUNSETIFF, &request) != 0 || ioctl(tap, TUNGETIFF, &request) != 0) return -1;
-    if (request.ifr_flags & IFF_PERSIST) return 0;
+    if (may_be_new || request.ifr_flags & IFF_PERSIST) return 0;
     // There was none, so that the kernel made one, which goes with the descriptor.
     errno = ENODEV;
     return -1;
 }
 
-int covey_open_tap(const char *name) {
+static int open_tap(const char *name, int may_be_new) {
     int tap = open("/dev/net/tun", O_RDWR | O_CLOEXEC | O_NONBLOCK);
-    if (tap < 0 || attach(tap, name) == 0) return tap;
+    if (tap < 0 || attach(tap, name, may_be_new) == 0) return tap;
     int failure = errno;
     close(tap);
     errno = failure;
     return -1;
 }
+
+int covey_open_tap(const char *name) { return open_tap(name, 0); }
+
+int covey_open_unplugged_tap(void) { return open_tap("covey-idle%d", 1); }

@@ -31,6 +31,8 @@ package struct SpawnPlan: Sendable {
     package var isIsolated: Bool
     /// Open files; nil leaves the caller's limit.
     package var openFiles: Int?
+    /// Its root, for a confined process. The program and the working directory are paths in that.
+    package var jail: Jail?
 
     /// Makes a plan.
     package init(
@@ -72,6 +74,9 @@ package struct SpawnPlan: Sendable {
         var request = covey_spawn()
         request.flags = flags
         if isIsolated { request.flags |= Int32(COVEY_SPAWN_ISOLATE) }
+        if jail != nil { request.flags |= Int32(COVEY_SPAWN_ISOLATE | COVEY_SPAWN_JAIL) }
+        request.tap_channel = jail?.tapChannel ?? -1
+        let mounts = (jail?.mounts ?? []).flatMap { [$0.isWritable ? "rw" : "ro", $0.source, $0.target] }
         var supplementary: [UInt32] = []
         var folder = ""
         var namespace: Int32 = -1
@@ -116,7 +121,10 @@ package struct SpawnPlan: Sendable {
                                     request.sources = sources.baseAddress
                                     request.targets = targets.baseAddress
                                     request.groups = groups.baseAddress
-                                    return covey_spawn(&request, &pid, &pidfd, &stage)
+                                    return withStrings(mounts) { mounts in
+                                        request.mounts = UnsafePointer(mounts)
+                                        return covey_spawn(&request, &pid, &pidfd, &stage)
+                                    }
                                 }
                             }
                         }
@@ -149,6 +157,8 @@ package struct SpawnPlan: Sendable {
         case COVEY_STAGE_NAMESPACE: SystemError("setns", program, errno: error)
         case COVEY_STAGE_FOLDER: SystemError(Self.openingFolder, program, errno: error)
         case COVEY_STAGE_FOLDER_MOUNT: SystemError(Self.mountingFolder, program, errno: error)
+        case COVEY_STAGE_JAIL: SystemError("mount the jail of", program, errno: error)
+        case COVEY_STAGE_TAPS: SystemError("seccomp listener for", program, errno: error)
         case let stage: SystemError("clone, stage \(stage)", program, errno: error)
         }
     }

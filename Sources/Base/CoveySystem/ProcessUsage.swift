@@ -38,8 +38,16 @@ package struct ProcessUsage: Hashable, Sendable {
     }
 
     /// Reads the text of `/proc/PID/status`. Nil for anything else.
-    package static func sharedMemory(status text: String) -> ByteCount? {
-        for line in text.split(separator: "\n") where line.hasPrefix("RssShmem:") {
+    package static func sharedMemory(status text: String) -> ByteCount? { size("RssShmem:", in: text) }
+
+    /// Like ``sharedMemory(pid:)``, with the unchanged pages of files on disk.
+    package static func mappedMemory(pid: Int32) -> ByteCount? {
+        guard let text = try? readText("/proc/\(pid)/status") else { return nil }
+        return ByteCount(["RssShmem:", "RssFile:"].reduce(0) { $0 + (size($1, in: text)?.bytes ?? 0) })
+    }
+
+    private static func size(_ key: String, in text: String) -> ByteCount? {
+        for line in text.split(separator: "\n") where line.hasPrefix(key) {
             let words = line.split(whereSeparator: \.isWhitespace)
             return words.count == 3 ? Int64(words[1]).map { ByteCount($0 << 10) } : nil
         }

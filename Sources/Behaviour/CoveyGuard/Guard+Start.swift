@@ -80,12 +80,13 @@ extension Guard {
             writers.append(ReceivedDescriptors([writer]))
             map[number] = writer
         }
-        let plan = SpawnPlan(
+        var plan = SpawnPlan(
             arguments: spawn.arguments, environment: spawn.environment, workingDirectory: spawn.workingDirectory,
             descriptors: map, groups: memberships.raw,
             rights: spawn.serving.map { .serving($0, groups: spawn.groups) }
                 ?? .confined(user: spawn.user, groups: spawn.groups),
             isIsolated: spawn.isolatesNetwork, openFiles: spawn.openFiles.map(Int.init))
+        plan.jail = spawn.jail
         let started: SpawnedProcess
         do throws(SystemError) {
             started = try plan.start()

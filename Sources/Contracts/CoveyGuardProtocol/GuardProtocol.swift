@@ -85,6 +85,8 @@ package struct GuardFacts: Hashable, Sendable {
     package var pid: Int32
     /// How often it has replaced itself by exec.
     package var replacements: UInt32
+    /// Whether it starts processes in jails. A guard that does not may have the same version number.
+    package var hasJails = true
 
     /// Makes facts.
     package init(protocolVersion: UInt16, programVersion: String, instance: String, pid: Int32, replacements: UInt32) {

@@ -37,6 +37,8 @@ extension GuardRequest {
         case fence
         /// A fence with a watchdog, which an older guard must refuse instead of ignoring the device.
         case watchedFence
+        /// A spawn in a jail, which an older guard must refuse too.
+        case jail
     }
 
     /// The packet.
@@ -74,7 +76,7 @@ extension GuardRequest {
         func name() throws(CoveyError) -> String { try fields.required(try fields.text(1), "a name") }
         switch kind {
         case .hello: self = .hello(clientVersion: try fields.text(1) ?? "")
-        case .spawn, .serve: self = .spawn(try GuardSpawn(from: fields))
+        case .spawn, .serve, .jail: self = .spawn(try GuardSpawn(from: fields))
         case .list: self = .list(after: try fields.text(1) ?? "")
         case .wait: self = .wait(name: try name())
         case .cancelWait: self = .cancelWait(id: try fields.required(try fields.integer(1), "an id"))
@@ -93,7 +95,7 @@ extension GuardRequest {
     private var kind: Kind {
         switch self {
         case .hello: .hello
-        case .spawn(let spawn): spawn.serving == nil ? .spawn : .serve
+        case .spawn(let spawn): spawn.jail != nil ? .jail : spawn.serving == nil ? .spawn : .serve
         case .list: .list
         case .wait: .wait
         case .cancelWait: .cancelWait
@@ -132,6 +134,7 @@ extension GuardSpawn {
         if let openFiles { writer.put(14, openFiles) }
         for group in groups { writer.put(15, group) }
         if let serving { writer.put(16) { serving.write(to: &$0) } }
+        if let jail { writer.put(17) { jail.write(to: &$0) } }
     }
 
     fileprivate init(from fields: FieldReader) throws(CoveyError) {
@@ -156,6 +159,7 @@ extension GuardSpawn {
         openFiles = try fields.integer(14)
         groups = try fields.integers(15)
         serving = try fields.fields(16).map { inner throws(CoveyError) in try ServedFolder(from: inner) }
+        jail = try fields.fields(17).map { inner throws(CoveyError) in try Jail(from: inner) }
     }
 }
 
@@ -185,5 +189,27 @@ extension ServedFolder {
         return stride(from: 0, to: numbers.count, by: 3).map {
             IDRange(inside: numbers[$0], outside: numbers[$0 + 1], count: numbers[$0 + 2])
         }
+    }
+}
+
+extension Jail {
+    fileprivate func write(to writer: inout FieldWriter) {
+        for mount in mounts {
+            writer.put(1, mount.source)
+            writer.put(2, mount.target)
+            writer.put(3, UInt8(mount.isWritable ? 1 : 0))
+        }
+        if let tapChannel { writer.put(4, tapChannel) }
+    }
+
+    fileprivate init(from fields: FieldReader) throws(CoveyError) {
+        let sources = try fields.texts(1)
+        let targets = try fields.texts(2)
+        let writable: [UInt8] = try fields.integers(3)
+        guard targets.count == sources.count, writable.count == sources.count else {
+            throw corrupt("a mount is truncated")
+        }
+        let mounts = sources.indices.map { Mount(sources[$0], at: targets[$0], isWritable: writable[$0] != 0) }
+        self.init(mounts: mounts, tapChannel: try fields.integer(4))
     }
 }

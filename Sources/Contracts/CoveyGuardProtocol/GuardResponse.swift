@@ -32,6 +32,7 @@ extension GuardResponse {
             writer.put(3, facts.instance)
             writer.put(4, facts.pid)
             writer.put(5, facts.replacements)
+            writer.put(6, UInt8(facts.hasJails ? 1 : 0))
         case .process(let process): writer.put(1) { process.write(to: &$0) }
         case .processes(let processes, let more):
             for process in processes { writer.put(1) { process.write(to: &$0) } }
@@ -49,10 +50,11 @@ extension GuardResponse {
         guard let known = Kind(rawValue: kind) else { throw corrupt("kind \(kind) is not a response") }
         switch known {
         case .hello:
-            let facts = GuardFacts(
+            var facts = GuardFacts(
                 protocolVersion: try fields.required(try fields.integer(1), "a version"),
                 programVersion: try fields.text(2) ?? "", instance: try fields.text(3) ?? "",
                 pid: try fields.integer(4) ?? 0, replacements: try fields.integer(5) ?? 0)
+            facts.hasJails = try fields.integer(6, UInt8.self) == 1
             return (id, .hello(facts))
         case .process:
             return (id, .process(try GuardedProcess(from: try fields.required(try fields.fields(1), "a process"))))

@@ -51,6 +51,8 @@ package struct GuardSpawn: Hashable, Sendable {
     package var openFiles: Int32?
     /// A folder that it serves, as root of a user namespace of its own; nil for an ordinary process.
     package var serving: ServedFolder?
+    /// Its root; nil is the host's.
+    package var jail: Jail?
 
     /// The most supplementary groups.
     package static let mostGroups = ServedFolder.mostGroups
@@ -82,6 +84,7 @@ package struct GuardSpawn: Hashable, Sendable {
         try refuse(descriptorNumbers.count > GuardProtocol.mostDescriptors, "it has too many descriptors")
         try refuse(user == .max, "there is no user \(user)")
         try serving?.check()
+        try refuse(jail.map { !$0.isValid || serving != nil } ?? false, "its jail is invalid")
         try refuse(serving.map { $0.users.first?.outside != user } ?? false, "its user is not its namespace's root")
         try refuse(groups.contains(.max) || groups.count > Self.mostGroups, "its groups cannot be set")
         let limits = [

@@ -104,6 +104,8 @@ package struct SpawnRequest: Sendable {
     /// A folder that it serves, as root of a user namespace: it finds it at ``ServedFolder/seenAt``, has just the rights of
     /// the namespace's ids and of ``groups`` outside, and ``user`` is what its root is there. Nil is an ordinary process.
     package var serving: ServedFolder?
+    /// Its root; nil is the host's. The program and the working directory are paths in that.
+    package var jail: Jail?
 
     /// Makes a request.
     package init(

@@ -9,6 +9,8 @@ package struct SavedState: Hashable, Sendable {
     /// The memory that the file is of, which no other VMM has: this one goes on in it. Where there is neither, the memory
     /// is in the file.
     package var own: SharedDescriptor?
+    /// Whether the guest is a boot template's, which had placeholders for its disks.
+    package var replacesDisks = false
 
     /// Names a file.
     package init(path: String, template: SharedDescriptor? = nil, own: SharedDescriptor? = nil) {
@@ -84,4 +86,12 @@ package protocol SharingVMMDriver: VMMDriver {
 /// A driver that can restore a saved guest with other disks and taps than it had, given as many of each.
 ///
 /// Its VMMs are ``SavingVMM``s with a ``MachineHandle/consoleInput``, and it takes ``InterfacePlan/unplugged``.
-package protocol BootTemplateVMMDriver: VMMDriver {}
+package protocol BootTemplateVMMDriver: VMMDriver {
+    /// Whether a guest can reset a device and probe it again. If not, a template has empty disks, each read-only or not like
+    /// the one that replaces it.
+    var resetsDevices: Bool { get }
+}
+
+extension BootTemplateVMMDriver {
+    package var resetsDevices: Bool { true }
+}

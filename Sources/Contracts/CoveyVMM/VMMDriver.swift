@@ -140,3 +140,15 @@ package protocol PausableVMM: RunningVMM {
     /// Stops the CPUs.
     func pause() async throws
 }
+
+/// A VMM that can keep its guest from writing while the host copies the disks.
+package protocol HoldingVMM: PausableVMM {
+    var isHeld: Bool { get }
+
+    /// Runs `body` with the CPUs and devices stopped, which causes no event. A resume meanwhile takes effect afterwards.
+    /// It fails if the VMM has exited by then.
+    func whileHeld(_ body: () async throws -> Void) async throws
+}
+
+/// A VMM that keeps running when its guest's kernel powers off: the kernel halts instead.
+package protocol HaltingVMM: RunningVMM {}

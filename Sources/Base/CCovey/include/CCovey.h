@@ -2,11 +2,13 @@
 #ifndef CCOVEY_H
 #define CCOVEY_H
 
+#include "covey_checksum.h"
 #include "covey_clock.h"
 #include "covey_descriptors.h"
 #include "covey_disks.h"
 #include "covey_kvm.h"
 #include "covey_guest.h"
+#include "covey_jail.h"
 #include "covey_memory.h"
 #include "covey_network.h"
 #include "covey_spawn.h"

@@ -45,4 +45,10 @@ int covey_mapper_load(int control, const char *name, const struct covey_mapped_t
 int covey_mapper_resume(int control, const char *name);
 int covey_mapper_remove(int control, const char *name);
 
+// Reads the first target of a device's table. Returns 0, or -1 with errno.
+int covey_mapper_first_target(int control, const char *name, struct covey_mapped_target *target);
+
+// Has the kernel read a disk's partition table again.
+int covey_scan_partitions(int device);
+
 #endif

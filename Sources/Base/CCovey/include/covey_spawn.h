@@ -16,6 +16,8 @@ enum {
     COVEY_SPAWN_DETACH = 4,
     // Root of a user namespace, which is just these ids outside, with a folder that is all it is to serve.
     COVEY_SPAWN_SERVE = 8,
+    // New mount and PID namespaces, and a root with only the mounts. It needs COVEY_SPAWN_CONFINE.
+    COVEY_SPAWN_JAIL = 16,
 };
 
 // What failed in the child.
@@ -31,6 +33,8 @@ enum {
     COVEY_STAGE_NAMESPACE,
     COVEY_STAGE_FOLDER,
     COVEY_STAGE_FOLDER_MOUNT,
+    COVEY_STAGE_JAIL,
+    COVEY_STAGE_TAPS,
 };
 
 // Where a process that serves a folder sees it.
@@ -63,6 +67,9 @@ struct covey_spawn {
     int user_namespace;
     const char *folder;
     int folder_is_read_only;
+    // With COVEY_SPAWN_JAIL: the arguments of covey_enter_jail and, unless it is negative, of covey_delegate_taps.
+    char *const *mounts;
+    int tap_channel;
     int flags;
 };
 

@@ -7,4 +7,7 @@
 // program has it. Source: Linux, Documentation/networking/tuntap.rst.
 int covey_open_tap(const char *name);
 
+// Like covey_open_tap, of a new tap that is down and vanishes with its descriptor.
+int covey_open_unplugged_tap(void);
+
 #endif

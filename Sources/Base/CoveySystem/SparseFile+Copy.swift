@@ -1,5 +1,4 @@
 internal import CCovey
-package import CoveySystem
 internal import Glibc
 
 extension SparseFile {

@@ -1,5 +1,4 @@
-internal import CoveyModel
-package import CoveySystem
+internal import CoveyValues
 internal import Glibc
 
 /// Copies ranges between files through one buffer. All calls block.
