@@ -45,6 +45,24 @@ import Testing
         #expect(ours.quiet == theirs.quiet && ours.verbose == theirs.verbose && ours.noColor == theirs.noColor)
     }
 
+    @Test(
+        "a plain fork or restore has every value that the parser gives it",
+        arguments: ["fork a", "fork a --count 2 --name b --tenant t", "snapshot restore s --as b"])
+    func sameCopy(_ line: String) throws {
+        let words = line.split(separator: " ").map(String.init)
+        let quick = ForkCommand.plain(words).map { "\($0)" } ?? SnapshotRestoreCommand.plain(words).map { "\($0)" }
+        let parsed = try Invocation(words).parse()
+        #expect(quick == "\(parsed)")
+    }
+
+    @Test(
+        "every other fork or restore is left to the parser",
+        arguments: ["fork", "fork a b", "fork a --count 0", "fork a --node n", "snapshot restore s --as b --cold"])
+    func otherCopy(_ line: String) {
+        let words = line.split(separator: " ").map(String.init)
+        #expect(ForkCommand.plain(words) == nil && SnapshotRestoreCommand.plain(words) == nil)
+    }
+
     @Test("every other line is left to the parser", arguments: other)
     func left(_ line: [String]) { #expect(MachineExec.plain(line) == nil) }
 
@@ -53,7 +71,7 @@ import Testing
         arguments: [
             "x", "x --", "--rm x echo hi", "--rm x -- echo hi", "x --rm ls --rm -l", "-dit x sh -- -c", "x -- --help",
             "--detach --interactive --tty --cold --name a --name b x", "--pool ci", "--rm --pool ci ls -l",
-            "-d --pool ci --name job -- true", "--cpus 2 -m 1g x", "--memory 512M --wait ready -d x",
+            "-d --pool ci --name job -- true", "--cpus 2 -m 1g --driver auto x", "--memory 512M --wait ready -d x",
             "--ttl 1h --egress example.com:443,10.0.0.0/8 x", "--ttl 1h --ttl none x", "--host unix:/s --tenant t x",
             "-p 8080:80 --publish 53:53/udp x", "-l a=1 --label b= -l a=2 x", "-e A=1 --env A=b=c -e PATH -e UNSET_ x",
         ])

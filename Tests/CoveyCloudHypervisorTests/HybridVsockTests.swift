@@ -56,12 +56,13 @@ struct HybridVsockTests {
         let text = HybridVsock(socket: path, port: 1024).text
         async let session = UnixGuestConnector(reactor: reactor).connect(to: text, deadline: .seconds(20))
         var silent: [ByteStream] = []
-        for answer in [first, "OK 1073741824\n"] {
+        // Port 0 only shows that the guest's transport works.
+        for (port, answer) in [(0, "NO\n"), (1024, first), (1024, "OK 1073741824\n")] {
             let raw = listener.raw
             try await withDeadline(.seconds(15), "a connection") { try await reactor.readable(raw) }
             guard let accepted = try acceptUnix(listener.raw) else { throw CoveyError(.failure, "nobody came") }
             let far = try ByteStream(accepted, reactor: reactor)
-            #expect(try await far.read() == Array("CONNECT 1024\n".utf8))
+            #expect(try await far.read() == Array("CONNECT \(port)\n".utf8))
             try await far.write(Array(answer.utf8))
             if answer.isEmpty { silent.append(far) } else { far.shutdown() }
         }

@@ -68,12 +68,13 @@ struct FirecrackerLaunchTests {
             let request = try #require(run.supervisor.spawned.first)
             #expect(request.user == PlayedRun.user)
             #expect(request.groups == [77])
-            #expect(request.workingDirectory == "\(run.plan.runFolder)/vmm")
-            #expect(try run.owner(request.workingDirectory) == (PlayedRun.user, 0o700))
+            #expect(request.jail?.hostPath(request.workingDirectory) == "\(run.plan.runFolder)/vmm")
+            #expect(try run.owner("\(run.plan.runFolder)/vmm") == (PlayedRun.user, 0o700))
             #expect(request.console?.number == 1)
             #expect(request.arguments.contains("--no-seccomp") == false)
-            // Its tap is found by name in the host's network.
-            #expect(request.isolatesNetwork == false)
+            #expect(request.isolatesNetwork && request.jail?.tapChannel != nil)
+            let visible = ["\(run.folder)/firecracker", "/dev/kvm", "/dev/net/tun", "/vmm", "/vmm-memory"]
+            #expect(request.jail?.mounts.map(\.target) == visible)
             #expect(try run.owner("\(run.folder)/root").user == PlayedRun.user)
             #expect(try run.owner("\(run.folder)/tools") == (0, 0o644))
         }
@@ -91,25 +92,26 @@ struct FirecrackerLaunchTests {
             descriptors[2] = says.raw
             let memory = SharedDescriptor(try openFile("\(run.folder)/saved", [.readWrite, .create]))
             let nobody = ProcessIdentity(pid: 0, startTime: 0, bootID: "")
-            _ = try SaveFolder(run.plan.firecrackerHandle(version: "", process: nobody)).prepare(memory)
+            _ = try SaveFiles(run.plan.firecrackerHandle(version: "", process: nobody)).offer(memory, Cancellation())
             // What Firecracker does: kernel, initramfs and disks by descriptor, what it makes in its own folder.
             let script = """
                 set -ex
                 cat /dev/fd/4 /dev/fd/5 /dev/fd/17 > copy
                 true <> /dev/fd/16
                 echo log > log
-                echo memory > /dev/fd/7/memory
+                echo memory > /vmm-memory/memory
                 ln -s copy api
-                if true <> /dev/fd/17; then exit 3; fi
-                if ls ..; then exit 4; fi
-                if touch /dev/fd/7/more; then exit 6; fi
+                if (true <> /dev/fd/17); then exit 3; fi
+                if ls /etc; then exit 4; fi
+                if touch /vmm-memory/more; then exit 6; fi
                 if cat \(run.folder)/vmlinux; then exit 5; fi
                 """
-            let plan = SpawnPlan(
-                arguments: ["/bin/sh", "-c", script], environment: ["PATH=/usr/bin:/bin"],
-                workingDirectory: run.plan.firecrackerFolder, descriptors: descriptors,
+            var plan = SpawnPlan(
+                arguments: ["/bin/busybox", "sh", "-c", script], environment: ["PATH=/usr/bin:/bin"],
+                workingDirectory: "/vmm", descriptors: descriptors,
                 rights: .confined(user: PlayedRun.user), isIsolated: true)
-            let ending = try await BlockingPool("covey-test").run { () -> ProcessDescriptor.Ending? in
+            plan.jail = try FirecrackerDriver.jail("/bin/busybox", run.plan)
+            let ending = try await BlockingPool("covey-test").run { [plan] () -> ProcessDescriptor.Ending? in
                 let process = try plan.start().takeDescriptor()
                 var wait = pollfd(fd: process.raw, events: Int16(POLLIN), revents: 0)
                 #expect(poll(&wait, 1, 20_000) == 1)
@@ -141,12 +143,12 @@ struct FirecrackerLaunchTests {
         }
     }
 
-    @Test("without an interface its network is an empty one")
+    @Test("without an interface it has no tap broker")
     func isolated() async throws {
         try await PlayedRun.with { run in
             run.plan.interfaces = []
             _ = try await run.launch()
-            #expect(run.supervisor.spawned.first?.isolatesNetwork == true)
+            #expect(run.supervisor.spawned.map { $0.jail?.tapChannel } == [nil])
         }
     }
 

@@ -118,10 +118,10 @@ struct FirecrackerMachineTests {
             try await machine.resume()
             try await machine.save(to: file, within: .seconds(30))
             #expect(run.asked.suffix(2) == ["PATCH /vm", "PUT /snapshot/create"])
-            #expect(run.body("/snapshot/create")?["snapshot_type"] == "Full")
+            #expect(run.body("/snapshot/create")?["snapshot_type"] == "Diff")
             // It may be saved again while it stands, into the same file.
             try await machine.save(to: file, within: .seconds(30))
-            #expect(try run.owner(path).user == 0)
+            #expect(try run.owner(path).user == 0 && FileFacts(path).allocated < 1 << 20)
             #expect(try listFolder("\(run.plan.runFolder)/vmm").sorted() == ["api", "log"])
             try await run.driver.destroy(machine.handle)
 

@@ -20,20 +20,33 @@ final class PlayedFirecracker: Sendable {
         var size = 0
         var devices: Set<String> = []
         var savedTo: UInt64?
+        /// The first byte of each page that is not zeros, and the pages that have changed since the last save.
+        var pages: [Int: UInt8] = [0: 0x4D]
+        var dirty: Set<Int> = [0]
     }
 
     private let memory = Mutex(Memory())
+    private let jail: Jail
     private let folder: String
     private let pid: Int32
 
     /// A process that was started in a folder.
-    init(folder: String, pid: Int32) {
+    init(jail: Jail, folder: String, pid: Int32) {
+        self.jail = jail
         self.folder = folder
         self.pid = pid
     }
 
     /// Has a request answered otherwise: `PUT /vsock`.
     func answer(_ request: String, _ answer: APIAnswer) { memory.withLock { $0.answers[request] = answer } }
+
+    /// The guest writes the first byte of some of its first eight pages.
+    func write(_ pages: [Int: UInt8]) {
+        memory.withLock { memory in
+            memory.pages.merge(pages) { $1 }
+            memory.dirty.formUnion(pages.keys)
+        }
+    }
 
     /// What it says of its version.
     func setVersion(_ version: String) { memory.withLock { $0.version = version } }
@@ -120,7 +133,7 @@ final class PlayedFirecracker: Sendable {
     private func late(_ name: String, _ request: APIRequest, _ memory: inout Memory) -> APIAnswer {
         switch name {
         case "PUT /actions":
-            return request.body?["action_type"] == "SendCtrlAltDel" ? Self.done : Self.after
+            return request.body?["action_type"] == "InstanceStart" ? Self.after : Self.done
         case "PATCH /vm": memory.state = request.body?["state"] == "Paused" ? .paused : .running
         case "PATCH /drives/{drive_id}":
             guard let id = request.parameters["drive_id"], memory.opened[id] != nil else {
@@ -145,14 +158,20 @@ final class PlayedFirecracker: Sendable {
         }
         do {
             let drives = memory.opened.keys.sorted().joined(separator: ",")
-            try writeFileAtomically("\(folder)/\(state)", Array("devices of \(drives)".utf8))
-            // The file that is there is cut and written. The real one could make none in that folder.
+            try writeFileAtomically("\(folder)/\(state)", Array("devices of \(memory.size) \(drives)".utf8))
+            // The file that is there is written. The real one could make none in that folder.
             let target = try openFile(
-                file.replacing("/dev/fd/", with: "/proc/\(pid)/fd/"), [.writeOnly, .truncate, .noFollow])
+                hostPath(file), .writeOnly)
             var information = stat()
             try check("fstat") { fstat(target.raw, &information) }
             memory.savedTo = UInt64(information.st_ino)
-            try writeAll(target.raw, [UInt8](repeating: 0x4D, count: memory.size << 20))
+            if information.st_size != memory.size << 20 { try check("ftruncate") { ftruncate(target.raw, 0) } }
+            try check("ftruncate") { ftruncate(target.raw, memory.size << 20) }
+            // A full save writes zeros too, of which 2 MiB stand for all.
+            for page in request.body?["snapshot_type"] == "Diff" ? memory.dirty : Set(0..<512) {
+                try writeAll(target.raw, [memory.pages[page] ?? 0], at: page * 4096, file)
+            }
+            memory.dirty = []
             return Self.done
         } catch { return Self.fault("Create snapshot error: Cannot write memory file: \(error)") }
     }
@@ -168,9 +187,12 @@ final class PlayedFirecracker: Sendable {
         do {
             let state = try readText("\(folder)/\(request.body?["snapshot_path"]?.text ?? "")")
             guard let drives = state.split(separator: " ").last, state.hasPrefix("devices of "),
-                let path = find(request.body?["mem_backend"]?["backend_path"]?.text),
+                let path = request.body?["mem_backend"]?["backend_path"]?.text.map(hostPath),
                 case let mapped = try openFile(path, .readOnly), try readSome(mapped.raw, limit: 1) == [0x4D]
             else { throw CoveyError(.corrupt, "no such state") }
+            memory.size = Int(state.split(separator: " ")[2]) ?? 0
+            memory.dirty = []
+            for page in 0..<8 { memory.pages[page] = try readBytes(mapped.raw, at: page * 4096, count: 1, path).first }
             for (index, drive) in drives.split(separator: ",").enumerated() {
                 memory.opened[String(drive)] = find("/dev/fd/\(16 + index)")
             }
@@ -183,6 +205,10 @@ final class PlayedFirecracker: Sendable {
         return Self.done
     }
 
+    private func hostPath(_ path: String) -> String {
+        jail.hostPath(path) ?? path.replacing("/dev/fd/", with: "/proc/\(pid)/fd/")
+    }
+
     /// The file that a path of the process's leads to; nil where there is none.
     private func find(_ path: String?) -> String? {
         guard let path else { return nil }
@@ -192,5 +218,12 @@ final class PlayedFirecracker: Sendable {
         }
         let whole = path.hasPrefix("/") ? path : "\(folder)/\(path)"
         return fileExists(whole) ? whole : nil
+    }
+}
+
+extension Jail {
+    /// Nil for a path below no mount.
+    func hostPath(_ path: String) -> String? {
+        mounts.first { "\(path)/".hasPrefix("\($0.target)/") }.map { $0.source + path.dropFirst($0.target.count) }
     }
 }

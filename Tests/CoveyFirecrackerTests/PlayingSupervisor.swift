@@ -78,10 +78,13 @@ final class PlayingSupervisor: ProcessSupervisor {
             try check("kill") { Glibc.kill(pid, SIGKILL) }
             return process
         }
-        let play = PlayedFirecracker(folder: request.workingDirectory, pid: pid)
+        guard let jail = request.jail, let folder = jail.hostPath(request.workingDirectory) else {
+            throw CoveyError(.invalid, "its working directory is in no jail")
+        }
+        let play = PlayedFirecracker(jail: jail, folder: folder, pid: pid)
         prepare(play)
         let server = try StrictServer(
-            Published.table(), socket: "\(request.workingDirectory)/api", reactor: reactor
+            Published.table(), socket: "\(folder)/api", reactor: reactor
         ) { play.handle($0) }
         state.withLock { state in
             state.plays.append(play)

@@ -37,7 +37,10 @@ struct LostConnectionTests {
             throw CoveyError(.failure, "no connection is waiting")
         }
         let stream = try ByteStream(accepted, reactor: reactor)
-        _ = try await stream.read()
+        if try await stream.read() == Array("CONNECT 0\n".utf8) {
+            stream.shutdown()
+            return try await accept(listener, reactor)
+        }
         try await stream.write(Array("OK 1073741824\n".utf8))
         return stream
     }

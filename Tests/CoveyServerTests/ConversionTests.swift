@@ -399,6 +399,7 @@ import Testing
         change.description = ""
         change.environment = ["f": "g"]
         change.removedEnvironment = ["h"]
+        change.driver = .auto
         change.stopTimeout = .milliseconds(1500)
         change.protected = false
         change.life.availability.onPartition = .stop
@@ -426,7 +427,7 @@ import Testing
         try check(Condition.State.self)
         try check(Architecture.self)
         try check(ArtifactState.self)
-        try check(DriverName.self)
+        try check(DriverChoice.self)
         try check(Accelerator.self)
         try check(TransportProtocol.self)
         try check(WantedState.self)

@@ -16,7 +16,7 @@ STEPS = {
     "packages": r"^(?!Covey(Control|Daemon|Docker|E2B|Model|OIDC|Stacks|Store)Tests)",
     "web": r"\.(Web\w+|OpenAPIConformance|\w*Availability|RealSoftware|LongFirecracker)Tests/",
     "monitoring": r"\.(Availability|Batch)Tests/",
-    "sandboxes": r"\.(Long)?SandboxTests/",
+    "sandboxes": r"\.(Long|LongFirecracker)?SandboxTests/",
     "backups": r"\.LongBackupTests/",
     "keepalived": r"\.LongAddressTests/",
     "previous": r"\.Long(Cluster)?UpgradeTests/",

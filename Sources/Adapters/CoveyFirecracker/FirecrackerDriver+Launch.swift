@@ -7,7 +7,7 @@ extension FirecrackerDriver {
         guard let binary = FirecrackerBinary.find(binary) else {
             throw CoveyError(
                 .unsupported, "\(self.binary ?? FirecrackerBinary.name) is not installed",
-                remedy: "install firecracker \(FirecrackerVersion.oldest) or later in PATH, or use --driver qemu")
+                remedy: "\(FirecrackerVersion.installation); or use --driver qemu")
         }
         try Self.check(plan)
         return try await UndoList.undoingOnFailure { try await start(plan, binary, $0) }
@@ -42,10 +42,6 @@ extension FirecrackerDriver {
             throw CoveyError(
                 .unsupported, "the Firecracker driver does not support disk hot-plug",
                 remedy: "stop the VM first, or use --driver qemu")
-        }
-        guard plan.state?.memory == nil else {
-            throw CoveyError(
-                .unsupported, "Firecracker VMs cannot share memory", remedy: "use --driver qemu")
         }
         let devices = FirecrackerRequest.neededDevices(plan)
         guard devices <= mostDevices else {
@@ -85,7 +81,8 @@ extension FirecrackerDriver {
     private func start(_ plan: LaunchPlan, _ binary: String, _ undo: UndoList) async throws -> FirecrackerMachine {
         let places = FirecrackerPlaces()
         let files = try await pool.run { try FirecrackerFiles(plan, places, undo: undo) }
-        let process = try await spawn(plan, binary, files, undo)
+        let taps = plan.interfaces.isEmpty ? nil : try TapBroker(for: plan.interfaces, reactor: reactor, pool: pool)
+        let process = try await spawn(plan, binary, files, taps, undo)
         let watch = ExitWatch(plan.processName, supervisor) {}
         do {
             var handle = plan.firecrackerHandle(version: "", process: process.identity)
@@ -97,16 +94,10 @@ extension FirecrackerDriver {
                     remedy: "install the latest release")
             }
             handle.vmmVersion = known.description
-            if plan.state == nil {
-                for request in FirecrackerRequest.configuration(plan, places, known) {
-                    try await api.send(request, within: deadlines.request)
-                }
+            if let taps {
+                try await taps.serve { try await configure(plan, api, known) }
             } else {
-                do {
-                    try await api.send(.load(plan, places), within: deadlines.load(plan.memory))
-                } catch let error as CoveyError where error.code == .failure {
-                    throw CoveyError(.corrupt, "Firecracker cannot restore the saved memory", cause: error)
-                }
+                try await configure(plan, api, known)
             }
             undo.clear()
             return FirecrackerMachine(
@@ -127,27 +118,52 @@ extension FirecrackerDriver {
         }
     }
 
+    private func configure(_ plan: LaunchPlan, _ api: FirecrackerAPI, _ version: FirecrackerVersion) async throws {
+        let places = FirecrackerPlaces()
+        guard let state = plan.state else {
+            for request in FirecrackerRequest.configuration(plan, places, version) {
+                try await api.send(request, within: deadlines.request)
+            }
+            return
+        }
+        do {
+            for request in FirecrackerRequest.restoration(plan, state, places, version) {
+                try await api.send(request, within: deadlines.load(plan.memory))
+            }
+        } catch let error as CoveyError where error.code == .failure {
+            throw CoveyError(.corrupt, "Firecracker cannot restore the saved memory", cause: error)
+        }
+    }
+
     private func spawn(
-        _ plan: LaunchPlan, _ binary: String, _ files: FirecrackerFiles, _ undo: UndoList
+        _ plan: LaunchPlan, _ binary: String, _ files: FirecrackerFiles, _ taps: TapBroker?, _ undo: UndoList
     ) async throws -> SupervisedProcess {
         var groups: [UInt32] = []
         if case .usable(let group?) = await facts().kvm { groups = [group] }
-        let request = SpawnRequest(
+        let places = FirecrackerPlaces()
+        var request = SpawnRequest(
             name: plan.processName,
             arguments: [
                 binary, "--id", plan.processName, "--api-sock", FirecrackerPlaces.controlSocket,
                 "--log-path", FirecrackerPlaces.log, "--level", "Warning",
+                "--metrics-path", FirecrackerPlaces.path(places.metrics),
             ],
-            // A relative path is looked up from here, and nobody has to enter the folders above.
-            workingDirectory: plan.firecrackerFolder, user: plan.user, groups: groups, descriptors: files.descriptors,
+            // A thread's default stack of 2 MiB would be resident as one huge page.
+            environment: ["RUST_MIN_STACK": "\(1920 << 10)"],
+            workingDirectory: "/\(FirecrackerPlaces.folder)", user: plan.user, groups: groups,
+            descriptors: files.descriptors,
             // The guest's serial port is its standard output.
             console: ConsoleLog(number: 1, path: plan.consoleLog, limit: plan.consoleLimit), errorLog: plan.errorLog,
-            // It opens its taps by name, and they are the host's.
-            isolatesNetwork: plan.interfaces.isEmpty, limits: Self.limits(plan))
+            limits: Self.limits(plan))
+        request.jail = try await pool.run { try Self.jail(binary, plan) }
+        if let taps {
+            request.jail?.tapChannel = places.tapChannel
+            request.descriptors.append(PassedDescriptor(taps.channel, as: places.tapChannel))
+        }
         let name = plan.processName
         undo.add { [self] in try await processes.remove(name) }
         do {
-            return try await withDeadline(deadlines.supervisor, "starting Firecracker") { [supervisor] in
+            return try await withDeadline(deadlines.supervisor, "starting Firecracker") { [supervisor, request] in
                 try await supervisor.spawn(request)
             }
         } catch let error as CoveyError where error.code == .conflict {
@@ -157,11 +173,30 @@ extension FirecrackerDriver {
         }
     }
 
-    /// The guest's memory counts as Firecracker's; it has a thread a CPU, and a handful of its own.
+    /// Blocks.
+    static func jail(_ binary: String, _ plan: LaunchPlan) throws -> Jail {
+        // The official releases are static. Another build names its loader near its start.
+        let program = try openFile(binary, .readOnly)
+        let head = try readBytes(program.raw, at: 0, count: 1024, binary)
+        let isDynamic = head.indices.contains { head[$0] == UInt8(ascii: "/") && head[$0...].starts(with: "/ld-".utf8) }
+        let own: [Jail.Mount] = [
+            .init(binary), .init("/dev/kvm"),
+            // It only has to open: the tap broker replaces the descriptor.
+            .init("/dev/null", at: "/dev/net/tun"),
+            .init(plan.firecrackerFolder, at: "/\(FirecrackerPlaces.folder)", isWritable: true),
+            .init(parentFolder(plan.firecrackerMemory), at: "/\(FirecrackerPlaces.memoryDirectory)", isWritable: true),
+        ]
+        return Jail(mounts: (isDynamic ? Jail.libraries : []) + own)
+    }
+
+    /// The guest's memory counts as Firecracker's, and so do the holes that it fills in a template and the copy that it
+    /// writes for a fork. It has a thread a CPU, and a handful of its own.
     static func limits(_ plan: LaunchPlan) -> ResourceLimits {
+        let guest = plan.state?.template == nil ? plan.memory : plan.memory.costWithTemplate
         let overhead = ByteCount.mebibytes(128).bytes + plan.memory.bytes / 128
         return ResourceLimits(
-            memory: ByteCount(plan.memory.bytes + overhead), tasks: plan.cpus + 16, cpus: plan.cpuLimit, openFiles: 4096
+            memory: ByteCount(guest.bytes + plan.memory.bytes + overhead), tasks: plan.cpus + 16, cpus: plan.cpuLimit,
+            openFiles: 4096
         )
     }
 
@@ -172,7 +207,7 @@ extension FirecrackerDriver {
                 do {
                     return try await api.version(within: deadlines.request)
                 } catch let error as CoveyError where error.code == .unavailable {
-                    if await watch.end(within: .milliseconds(5)) != nil { throw error }
+                    if await watch.end(within: .milliseconds(2)) != nil { throw error }
                 }
             }
         }
@@ -208,7 +243,7 @@ extension FirecrackerDriver {
     static func readable(_ text: String, _ plan: LaunchPlan) -> String {
         let places = FirecrackerPlaces()
         var names = [(places.kernel, plan.kernel), (places.initramfs, plan.initramfs)]
-        if let state = plan.state { names.append((places.saved, state.path)) }
+        if let state = plan.state { names.append((places.base(of: state), state.path)) }
         names += plan.disks.enumerated().map { (places.disk($0), $1.path) }
         // The longer numbers first: one may be the beginning of another.
         return names.sorted { $0.0 > $1.0 }.reduce(text) { text, name in

@@ -67,12 +67,7 @@ package struct FirecrackerDriver: VMMDriver {
     package func destroy(_ handle: MachineHandle) async throws {
         try await processes.remove(handle)
         try await pool.run {
-            let folder = parentFolder(handle.controlSocket)
-            // A handle that was made of a plan names the run's folder, and not ours in it.
-            let isOurs = folder.hasSuffix("/\(FirecrackerPlaces.folder)")
-            let run = isOurs ? parentFolder(folder) : folder
-            try removeTree("\(run)/\(FirecrackerPlaces.folder)")
-            try removeFile("\(run)/errors")
+            try FirecrackerFiles.remove(in: handle.runFolder)
             if let input = handle.consoleInput { try removeFile(input) }
             try removeFile(handle.memoryFile)
             let memoryFolder = parentFolder(handle.memoryFile)
@@ -95,6 +90,20 @@ extension FirecrackerDriver: RecollectingVMMDriver {
         case .unknown: return VMMEvent.last(nil)
         case nil: throw CoveyError(.conflict, "\(handle.processName) is still running")
         }
+    }
+}
+
+extension FirecrackerDriver: SharingVMMDriver, BootTemplateVMMDriver {
+    package var resetsDevices: Bool { false }
+
+    /// The file itself is the template: every VMM maps it privately, and the page cache has it once.
+    package func makeTemplate(
+        of state: SharedDescriptor, memory: ByteCount, devices: SharedDescriptor
+    ) async throws -> SharedDescriptor? {
+        try await pool.run {
+            try writeAll(devices.raw, SavedRun(reading: state, SaveFiles.subject).devices(in: state).bytes)
+        }
+        return state
     }
 }
 

@@ -81,7 +81,7 @@ package struct FirecrackerFacts: Hashable, Sendable {
                 reason: "this host is \(machine); VMs require \(Architecture.amd64.rawValue)",
                 remedy: "use an \(Architecture.amd64.rawValue) host")
         }
-        let install = "install firecracker \(FirecrackerVersion.oldest) or later in PATH"
+        let install = FirecrackerVersion.installation
         switch program {
         case .missing: return Obstacle(reason: "firecracker is not installed", remedy: install)
         case .broken(let why): return Obstacle(reason: "firecracker does not respond: \(why)", remedy: install)

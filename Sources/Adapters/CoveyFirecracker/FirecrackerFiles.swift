@@ -1,3 +1,4 @@
+internal import CCovey
 internal import CoveyModel
 internal import CoveySystem
 internal import CoveyVMM
@@ -36,23 +37,26 @@ struct FirecrackerFiles: Sendable {
         try removeTree(memoryFolder)
         try makeFolder(memoryFolder)
         try check("chmod", memoryFolder) { chmod(memoryFolder, 0o711) }
-        pass(try openFile(memoryFolder, [.readOnly, .directory, .noFollow]), places.memoryFolder)
-        undo.add { try removeFile(plan.errorLog) }
+        undo.add { try Self.remove(in: plan.runFolder) }
+        try RunNote(plan).write()
+        let metrics = "\(plan.runFolder)/\(FirecrackerPlaces.metricsPipe)"
+        try check("mkfifo", metrics) { mkfifo(metrics, 0o600) }
+        try check("chown", metrics) { chown(metrics, plan.user, plan.user) }
+        pass(try openFile(metrics, [.readWrite, .nonBlocking, .noFollow]), places.metrics)
+        let spare = try Self.makeMemory(Int(plan.memory.bytes))
+        try check("fchown", SaveFiles.subject) { fchown(spare.raw, plan.user, plan.user) }
+        descriptors.append(PassedDescriptor(spare, as: places.spare))
         try check("mkfifo", plan.consoleInput) { mkfifo(plan.consoleInput, 0o600) }
         undo.add { try removeFile(plan.consoleInput) }
         pass(try openFile(plan.consoleInput, [.readOnly, .nonBlocking, .noFollow]), 0)
         pass(try openFile(plan.consoleInput, [.writeOnly, .nonBlocking, .noFollow]), places.consoleKeeper)
         for (index, disk) in plan.disks.enumerated() {
-            let file = SharedDescriptor(try VMMFiles.open(disk.path, "disk", disk.readOnly ? .readOnly : .readWrite))
+            let file = SharedDescriptor(try Self.open(disk, of: plan))
             try Self.allow(plan.user, file, disk, undo)
             descriptors.append(PassedDescriptor(file, as: places.disk(index)))
         }
         if let state = plan.state {
-            let saved = SharedDescriptor(try VMMFiles.open(state.path, "saved memory of the VM", .readOnly))
-            try Self.allowReading(plan.user, saved, state.path, undo)
-            try SavedRun(reading: saved, state.path).writeState(
-                of: saved, to: "\(folder)/\(FirecrackerPlaces.stateFile)", for: plan.user)
-            descriptors.append(PassedDescriptor(saved, as: places.saved))
+            try passMemory(of: state, plan, as: places.base(of: state))
         } else {
             let kernel = try VMMFiles.readable(plan.kernel, "kernel", by: plan.user)
             let head = try readSome(kernel.raw, limit: 64) ?? []
@@ -64,6 +68,49 @@ struct FirecrackerFiles: Sendable {
             pass(kernel, places.kernel)
             pass(try VMMFiles.readable(plan.initramfs, "initramfs", by: plan.user), places.initramfs)
         }
+    }
+
+    /// Removes what a launch has put into a run's directory, except for the console's pipe. Blocks.
+    static func remove(in run: String) throws {
+        let own = [FirecrackerPlaces.note, FirecrackerPlaces.dirtyLog, FirecrackerPlaces.metricsPipe]
+        for name in own + [FirecrackerPlaces.folder, "errors"] { try removeTree("\(run)/\(name)") }
+    }
+
+    /// Memory of a fixed size that can be sealed. Blocks.
+    static func makeMemory(_ size: Int) throws -> SharedDescriptor {
+        let name = "covey-template"
+        let raw = try check("memfd_create", name) { covey_guest_memory(name, Int64(size)) }
+        return SharedDescriptor(FileDescriptor(owning: raw))
+    }
+
+    /// A device is opened through a node without a name, because udev takes the usual one back from the VM's user.
+    private static func open(_ disk: DiskPlan, of plan: LaunchPlan) throws -> FileDescriptor {
+        let flags: OpenFlags = disk.readOnly ? .readOnly : .readWrite
+        let file = try VMMFiles.open(disk.path, "disk", flags)
+        let facts = try status(file.raw, disk.path)
+        guard facts.st_mode & S_IFMT == S_IFBLK else { return file }
+        let node = "/dev/.covey-\(plan.instance)-\(plan.machine)"
+        try removeFile(node)
+        try check("mknod", node) { mknod(node, S_IFBLK | 0o600, facts.st_rdev) }
+        defer { unlink(node) }
+        return try VMMFiles.open(node, "disk", flags)
+    }
+
+    private mutating func passMemory(of state: SavedState, _ plan: LaunchPlan, as number: Int32) throws {
+        let memory =
+            try state.memory ?? SharedDescriptor(VMMFiles.open(state.path, "saved memory of the VM", .readOnly))
+        let devices =
+            try state.memory == nil
+            ? SavedRun(reading: memory, state.path).devices(in: memory) : DeviceState(file: state.path)
+        // This is never undone, since other VMs may be starting from the same file.
+        try Self.allowReading(plan.user, memory, state.path, UndoList())
+        // A template's descriptor may be open for writing.
+        pass(try openFile("/proc/self/fd/\(memory.raw)", .readOnly), number)
+        let path = "\(plan.firecrackerFolder)/\(FirecrackerPlaces.stateFile)"
+        let file = try openFile(path, [.writeOnly, .create, .exclusive])
+        try writeAll(file.raw, devices.bytes)
+        try check("fchown", path) { fchown(file.raw, plan.user, plan.user) }
+        withExtendedLifetime(memory) {}
     }
 
     private mutating func pass(_ descriptor: consuming FileDescriptor, _ number: Int32) {

@@ -9,7 +9,7 @@ internal import Synchronization
 ///
 /// Firecracker says nothing by itself: its events are what was asked of it here, and its end. At most 64 wait for the
 /// reader; then the oldest are lost, never the last.
-package final class FirecrackerMachine: SavingVMM {
+package final class FirecrackerMachine: HoldingVMM, HaltingVMM {
     package let handle: MachineHandle
     package let events: AsyncStream<VMMEvent>
 
@@ -21,6 +21,14 @@ package final class FirecrackerMachine: SavingVMM {
     private let pump: Task<Void, Never>
     /// Whether `InstanceStart` is still to come.
     private let isToStart: Mutex<Bool>
+    /// While the guest is held, whether it runs afterwards.
+    private let runsAfterHold = Mutex<Bool?>(nil)
+    /// Orders the requests that stop and start the CPUs.
+    private let turns = Turns<Int>()
+    private let counters = Mutex(DiskCounters())
+
+    package var isHeld: Bool { runsAfterHold.withLock { $0 != nil } }
+    var hasStarted: Bool { !isToStart.withLock { $0 } }
 
     /// Takes over a process that stands so. An adopted one's first event says whether its CPUs run.
     init(
@@ -48,15 +56,57 @@ package final class FirecrackerMachine: SavingVMM {
     deinit { watch.cancel() }
 
     package func resume() async throws {
-        let isFirst = isToStart.withLock { $0 }
-        try await api.send(isFirst ? .start : .resume, within: deadlines.request)
-        isToStart.withLock { $0 = false }
-        sink.yield(.resumed)
+        try await turns.run(0) {
+            if !deferWhileHeld(runs: true) {
+                try await api.send(hasStarted ? .resume : .start, within: deadlines.request)
+                isToStart.withLock { $0 = false }
+            }
+            sink.yield(.resumed)
+        }
     }
 
     package func pause() async throws {
-        guard !isToStart.withLock({ $0 }) else { return }
-        guard try await api.state(within: deadlines.request) == .running else { return }
+        try await turns.run(0) {
+            if !deferWhileHeld(runs: false), try await !stopCPUs() { return }
+            sink.yield(.paused)
+        }
+    }
+
+    package func whileHeld(_ body: () async throws -> Void) async throws {
+        try await UndoList.undoingOnFailure { undo in
+            undo.add { try await self.endHold() }
+            try await turns.run(0) {
+                // Noted first: a pause whose response is lost must be undone too.
+                let runs = try await api.state(within: deadlines.request) == .running
+                runsAfterHold.withLock { $0 = runs }
+                _ = try await stopCPUs()
+            }
+            try await body()
+            try await endHold()
+        }
+    }
+
+    private func endHold() async throws {
+        try await turns.run(0) {
+            let runs = runsAfterHold.withLock { $0 == true }
+            // After a cancellation, the undo comes here again.
+            defer { if !Task.isCancelled { runsAfterHold.withLock { $0 = nil } } }
+            try await api.send(runs ? .resume : .describe, within: deadlines.request)
+            runsAfterHold.withLock { $0 = nil }
+        }
+    }
+
+    /// Returns whether the guest is held.
+    private func deferWhileHeld(runs: Bool) -> Bool {
+        runsAfterHold.withLock { wanted in
+            if wanted != nil { wanted = runs }
+            return wanted != nil
+        }
+    }
+
+    /// Returns whether they ran.
+    private func stopCPUs() async throws -> Bool {
+        guard hasStarted, try await api.state(within: deadlines.request) == .running else { return false }
         guard FirecrackerVersion(handle.vmmVersion)?.canPause != false else {
             throw CoveyError(
                 .unsupported,
@@ -64,7 +114,7 @@ package final class FirecrackerMachine: SavingVMM {
                 remedy: "install Firecracker 1.16.2 or later, and restart the VM")
         }
         try await api.send(.pause, within: deadlines.request)
-        sink.yield(.paused)
+        return true
     }
 
     /// The guest sees Ctrl-Alt-Del on its keyboard.
@@ -74,38 +124,15 @@ package final class FirecrackerMachine: SavingVMM {
         watch.cancel()
         await pump.value
     }
-
-    /// Firecracker writes the memory into the file itself, by another name of it, or, where the file is not on the
-    /// machines' file system, into one that is copied. What is left there is removed by the next save and with the run.
-    package func save(to file: SharedDescriptor, within limit: Duration) async throws {
-        guard !isToStart.withLock({ $0 }) else {
-            throw CoveyError(.conflict, "the VM has not started, so there is nothing to save")
-        }
-        try await pause()
-        let folder = SaveFolder(handle)
-        let written = try await pool.run { try folder.prepare(file) }
-        do {
-            try await api.send(.save, within: limit)
-        } catch let error as CoveyError where error.code == .failure {
-            let isFull = try await pool.run { try folder.isFull() }
-            try await pool.run { try folder.clear() }
-            throw CoveyError(
-                isFull ? .exhausted : .unsupported, "the VM's state cannot be written", cause: error)
-        } catch {
-            try await pool.run { try folder.clear() }
-            throw error
-        }
-        try await pool.run { try folder.finish(file, written) }
-    }
 }
 
 extension FirecrackerMachine: DiskChangingVMM {
     /// The file grows here; Firecracker opens it once more, reads its size, and tells the guest.
     package func grow(disk: Int, to size: ByteCount) async throws {
         let number = FirecrackerPlaces().disk(disk)
-        let path = "/proc/\(handle.process.pid)/fd/\(number)"
-        try await pool.run {
-            let file = try openFile(path, .readWrite)
+        let path = handle.descriptorPath(number)
+        try await pool.run { [handle] in
+            let file = try handle.openOwnFile(number)
             var information = stat()
             try check("fstat", path) { fstat(file.raw, &information) }
             guard information.st_mode & S_IFMT == S_IFREG else { return }
@@ -123,13 +150,31 @@ extension FirecrackerMachine: DiskChangingVMM {
 }
 
 extension FirecrackerMachine: MeasuredVMM {
-    /// Firecracker counts what goes through its disks in metrics that it only writes to a file; they are not among these.
+    /// The disk traffic starts again with each daemon.
     package func figures() async throws -> VMMFigures {
         let process = handle.process
         let found = try await pool.run { ProcessUsage(pid: process.pid) }
         guard let usage = found, usage.startTime == process.startTime else {
             throw CoveyError(.notFound, "Firecracker process \(process.pid) of \(handle.processName) is gone")
         }
-        return VMMFigures(cpuTime: usage.cpuTime, residentMemory: usage.residentMemory, disks: [])
+        let template = try await template()
+        let shared = template == nil ? ByteCount(0) : try await pool.run { ProcessUsage.mappedMemory(pid: process.pid) }
+        return VMMFigures(
+            cpuTime: usage.cpuTime, residentMemory: usage.residentMemory, sharedMemory: shared, template: template,
+            disks: try await diskTraffic())
+    }
+
+    private func diskTraffic() async throws -> [DiskFigures] {
+        let pipe = "\(handle.runFolder)/\(FirecrackerPlaces.metricsPipe)"
+        guard hasStarted, try await pool.run({ fileExists(pipe) }) else { return [] }
+        // Firecracker refuses while the pipe is full, and the read below ends that.
+        do { try await api.send(.flushMetrics, within: deadlines.request) } catch let error as CoveyError
+            where error.code == .failure
+        {}
+        let lines = try await pool.run { try DiskCounters.read(pipe) }
+        return counters.withLock { counters in
+            counters.add(lines)
+            return [counters.total]
+        }
     }
 }

@@ -19,8 +19,15 @@ struct FirecrackerPlaces: Hashable, Sendable {
     static let log = "log"
     /// The devices of a machine that is saved or gone on with.
     static let stateFile = "state"
-    /// The memory of a machine that is saved, in ``memoryFolder``.
+    /// The memory of a machine that is saved, in ``memoryDirectory``. That is on the machines' file system, since the run's
+    /// may lie in the host's memory, and the machine's user can make nothing in it.
     static let memoryFile = "memory"
+    /// Where a Firecracker without a jail has ``memoryDirectory``.
+    static let unjailedMemory = "/dev/fd/7"
+    /// In the run's directory: the two files of a ``RunNote``, and the pipe of the metrics.
+    static let note = "launch"
+    static let dirtyLog = "dirty-log"
+    static let metricsPipe = "metrics"
 
     /// Keeps the pipe of the guest's serial input from ever being at its end.
     let consoleKeeper: Int32 = 3
@@ -30,12 +37,15 @@ struct FirecrackerPlaces: Hashable, Sendable {
     let initramfs: Int32 = 5
     /// What it goes on from.
     let saved: Int32 = 6
-    /// The folder of ``memoryFile``, on the machines' file system, since the run's may lie in the host's memory. The
-    /// machine's user can make nothing in it.
-    let memoryFolder: Int32 = 7
+    /// Empty memory, which becomes the template of a fork.
+    let spare: Int32 = 8
+    /// The memory that it shares with other VMs, instead of ``saved``.
+    let template: Int32 = 9
+    let metrics: Int32 = 10
+    let tapChannel: Int32 = 11
 
-    /// The path of ``memoryFile``, as the process itself sees it.
-    var memory: String { "\(Self.path(memoryFolder))/\(Self.memoryFile)" }
+    /// The file that it maps.
+    func base(of state: SavedState) -> Int32 { state.memory == nil ? saved : template }
 
     /// A disk of the plan.
     func disk(_ index: Int) -> Int32 { Self.firstDisk + Int32(index) }
@@ -64,5 +74,27 @@ extension LaunchPlan {
                 socket: "\(firecrackerFolder)/\(FirecrackerPlaces.guestSocket)", port: HybridVsock.agentPort
             ).text
         return handle
+    }
+}
+
+extension MachineHandle {
+    /// A handle that was made of a plan has its socket in the run's directory itself.
+    var runFolder: String {
+        let directory = parentFolder(controlSocket)
+        return directory.hasSuffix("/\(FirecrackerPlaces.folder)") ? parentFolder(directory) : directory
+    }
+
+    func descriptorPath(_ number: Int32) -> String { "/proc/\(process.pid)/fd/\(number)" }
+
+    /// The VMM's uid. Blocks.
+    func user() throws -> UInt32 { try FileFacts(parentFolder(controlSocket)).user }
+
+    /// Opens one of the VMM's files for writing. It could have put a shared file at that number. Blocks.
+    func openOwnFile(_ number: Int32) throws -> SharedDescriptor {
+        let file = SharedDescriptor(try openFile(descriptorPath(number), [.readWrite, .nonBlocking]))
+        guard try FileFacts(descriptor: file.raw).user == user() else {
+            throw CoveyError(.failure, "descriptor \(number) of Firecracker is not its own file")
+        }
+        return file
     }
 }

@@ -65,7 +65,7 @@ struct FirecrackerRequest: Hashable, Sendable {
             "PUT", "/machine-config",
             [
                 "vcpu_count": .integer(Int64(plan.cpus)), "mem_size_mib": .integer(plan.memory.bytes >> 20),
-                "smt": .bool(false), "track_dirty_pages": .bool(false),
+                "smt": .bool(false), "track_dirty_pages": .bool(true),
             ])
     }
 
@@ -83,7 +83,8 @@ struct FirecrackerRequest: Hashable, Sendable {
     /// Firecracker, and nothing else that it does; a virtio disk has no serial of ours: the agent is told both.
     static func kernelArguments(_ plan: LaunchPlan) -> [String] {
         [
-            "quiet", "reboot=k", "panic=-1", "console=ttyS0", "pci=off", "i8042.noaux", "i8042.nomux",
+            // Without PCI the kernel logs "PCI: Fatal" as an error. The agent raises the level again.
+            "quiet", "loglevel=3", "reboot=k", "panic=-1", "console=ttyS0", "pci=off", "i8042.noaux", "i8042.nomux",
             "i8042.dumbkbd", "covey.end=reset", "covey.disks=\(plan.disks.map(\.serial).joined(separator: ","))",
         ] + plan.kernelArguments
     }
@@ -110,10 +111,11 @@ struct FirecrackerRequest: Hashable, Sendable {
         -> FirecrackerRequest
     {
         var body: [String: JSONValue] = [
-            "iface_id": .string(interfaceID(index)), "host_dev_name": .string(plan.tap),
+            "iface_id": .string(interfaceID(index)), "host_dev_name": .string(plan.brokeredName),
             "guest_mac": .string(plan.mac.description),
         ]
-        if version.advertisesMTU { body["mtu"] = .integer(Int64(plan.mtu)) }
+        // A template's MTU would be the most that its VMs could have.
+        if version.advertisesMTU, plan != .unplugged { body["mtu"] = .integer(Int64(plan.mtu)) }
         return FirecrackerRequest("PUT", "/network-interfaces/\(interfaceID(index))", body)
     }
 
@@ -124,18 +126,31 @@ struct FirecrackerRequest: Hashable, Sendable {
 
     static let start = FirecrackerRequest("PUT", "/actions", ["action_type": "InstanceStart"])
 
+    /// What restores a guest, in order. Opening a drive again tells the guest its new size.
+    static func restoration(
+        _ plan: LaunchPlan, _ state: SavedState, _ places: FirecrackerPlaces, _ version: FirecrackerVersion
+    ) -> [FirecrackerRequest] {
+        var requests = [load(plan, base: places.base(of: state), version)]
+        for (index, disk) in plan.disks.enumerated() where state.replacesDisks {
+            requests.append(reread(index, places.disk(index)))
+            if !disk.readOnly, let bound = plan.diskLimit { requests.append(limit(index, bound)) }
+        }
+        return requests
+    }
+
     /// Goes on from what was saved, with the CPUs stopped and the interfaces on this run's taps. Drives and channel are
     /// where they were: their paths are the same in every run.
-    static func load(_ plan: LaunchPlan, _ places: FirecrackerPlaces) -> FirecrackerRequest {
+    private static func load(_ plan: LaunchPlan, base: Int32, _ version: FirecrackerVersion) -> FirecrackerRequest {
         let taps = plan.interfaces.enumerated().map { index, interface in
             JSONValue.object([
-                "iface_id": .string(interfaceID(index)), "host_dev_name": .string(interface.tap),
+                "iface_id": .string(interfaceID(index)), "host_dev_name": .string(interface.brokeredName),
             ])
         }
         var body: [String: JSONValue] = [
             "snapshot_path": .string(FirecrackerPlaces.stateFile), "resume_vm": .bool(false),
+            version.dirtyLogField: .bool(true),
             "mem_backend": .object([
-                "backend_type": "File", "backend_path": .string(FirecrackerPlaces.path(places.saved)),
+                "backend_type": "File", "backend_path": .string(FirecrackerPlaces.path(base)),
             ]),
         ]
         if !taps.isEmpty { body["network_overrides"] = .array(taps) }
@@ -147,13 +162,16 @@ struct FirecrackerRequest: Hashable, Sendable {
     static let pause = FirecrackerRequest("PATCH", "/vm", ["state": "Paused"])
     static let resume = FirecrackerRequest("PATCH", "/vm", ["state": "Resumed"])
     static let button = FirecrackerRequest("PUT", "/actions", ["action_type": "SendCtrlAltDel"])
+    static let flushMetrics = FirecrackerRequest("PUT", "/actions", ["action_type": "FlushMetrics"])
 
-    static let save = FirecrackerRequest(
-        "PUT", "/snapshot/create",
-        [
-            "snapshot_type": "Full", "snapshot_path": .string(FirecrackerPlaces.stateFile),
-            "mem_file_path": .string(FirecrackerPlaces().memory),
-        ])
+    static func save(to memory: String, isDiff: Bool) -> FirecrackerRequest {
+        FirecrackerRequest(
+            "PUT", "/snapshot/create",
+            [
+                "snapshot_type": isDiff ? "Diff" : "Full", "snapshot_path": .string(FirecrackerPlaces.stateFile),
+                "mem_file_path": .string(memory),
+            ])
+    }
 
     /// Has a drive's size read again: its file is opened once more.
     static func reread(_ index: Int, _ number: Int32) -> FirecrackerRequest {

@@ -3,6 +3,11 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
     /// The oldest that is accepted: it has PVH boot and `network_overrides`.
     static let oldest = FirecrackerVersion(numbers: [1, 12, 0])
 
+    /// How to get it.
+    static let installation =
+        "download release \(oldest) or later from https://github.com/firecracker-microvm/firecracker/releases, install "
+        + "its firecracker-VERSION-x86_64 as /usr/local/bin/firecracker, and restart the daemon"
+
     /// Major, minor, patch.
     var numbers: [Int]
 
@@ -31,6 +36,14 @@ struct FirecrackerVersion: Hashable, Sendable, Comparable, CustomStringConvertib
 
     /// Whether an interface has `mtu`. The guest agent sets the MTU in any case.
     var advertisesMTU: Bool { self >= FirecrackerVersion(numbers: [1, 16, 0]) }
+
+    /// False where a diff corrupts the memory of a large guest. Source: Firecracker, pull request 5705.
+    var writesDiffs: Bool { numbers != [1, 14, 0] && numbers != [1, 14, 1] }
+
+    /// The field of a load that turns on the log of changed pages.
+    var dirtyLogField: String {
+        self >= FirecrackerVersion(numbers: [1, 13, 0]) ? "track_dirty_pages" : "enable_diff_snapshots"
+    }
 
     /// False where vsock hangs after a resume. Source: Firecracker, pull request 6100.
     var canPause: Bool { numbers != [1, 16, 1] }

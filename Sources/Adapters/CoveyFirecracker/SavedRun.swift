@@ -13,8 +13,6 @@ struct SavedRun: Hashable, Sendable {
 
     private static let mark = Array("covey-firecracker".utf8.prefix(16))
     private static let trailer = 32
-    /// Firecracker's own takes some tens of KiB.
-    private static let largestState: Int64 = 64 << 20
 
     /// Parts of these sizes.
     init(memory: Int64, state: Int64) {
@@ -33,7 +31,7 @@ struct SavedRun: Hashable, Sendable {
         guard trailer.count == Self.trailer, Array(trailer.prefix(16)) == Self.mark else { throw damaged }
         memory = Self.number(trailer[16..<24])
         state = Self.number(trailer[24..<32])
-        guard memory > 0, state > 0, state <= Self.largestState, memory <= size - Int64(Self.trailer),
+        guard memory > 0, state > 0, state <= DeviceState.largest, memory <= size - Int64(Self.trailer),
             memory + state + Int64(Self.trailer) == size
         else { throw damaged }
     }
@@ -49,43 +47,15 @@ struct SavedRun: Hashable, Sendable {
         try self.init(trailer: Array(bytes.prefix(count)), of: size, path)
     }
 
-    /// Writes the devices into a file of their own, which a user may read. Blocks.
-    func writeState(of file: SharedDescriptor, to path: String, for user: UInt32) throws {
-        let target = try openFile(path, [.writeOnly, .create, .exclusive])
-        try Self.copy(file.raw, from: memory, to: target.raw, at: 0, count: state, path)
-        try check("fchown", path) { fchown(target.raw, user, user) }
+    /// Blocks.
+    func devices(in file: SharedDescriptor) throws -> DeviceState {
+        DeviceState(try readBytes(file.raw, at: Int(memory), count: Int(state), SaveFiles.subject))
     }
 
-    /// Puts the devices of a saved machine behind its memory. Blocks; nothing of the file but its memory is kept.
-    static func append(state path: String, to file: SharedDescriptor) throws -> SavedRun {
-        var information = stat()
-        try check("fstat", "saved memory of the VM") { fstat(file.raw, &information) }
-        let memory = Int64(information.st_size)
-        let source = try openFile(path, [.readOnly, .noFollow, .nonBlocking])
-        try check("fstat", path) { fstat(source.raw, &information) }
-        let run = SavedRun(memory: memory, state: Int64(information.st_size))
-        guard memory > 0, run.state > 0, run.state <= largestState else {
-            throw CoveyError(
-                .failure, "Firecracker saved \(memory) bytes of memory and \(run.state) bytes of device state")
-        }
-        try copy(source.raw, from: 0, to: file.raw, at: memory, count: run.state, path)
-        try writeAll(file.raw, run.trailer, at: Int(memory + run.state), path)
-        return run
-    }
-
-    /// Copies a range from one file into another. Blocks.
-    static func copy(
-        _ source: Int32, from offset: Int64, to target: Int32, at place: Int64, count: Int64, _ path: String
-    ) throws {
-        var buffer = [UInt8](repeating: 0, count: 1 << 20)
-        var done: Int64 = 0
-        while done < count {
-            let wanted = Int(min(Int64(buffer.count), count - done))
-            let got = try check("pread", path) { pread(source, &buffer, wanted, Int(offset + done)) }
-            guard got > 0 else { throw CoveyError(.corrupt, "\(path) is truncated") }
-            try writeAll(target, Array(buffer[..<got]), at: Int(place + done), path)
-            done += Int64(got)
-        }
+    /// Puts the devices behind the memory in a file. Blocks.
+    static func append(_ devices: DeviceState, to file: SharedDescriptor) throws {
+        let run = SavedRun(memory: try FileFacts(descriptor: file.raw).size, state: Int64(devices.bytes.count))
+        try writeAll(file.raw, devices.bytes + run.trailer, at: Int(run.memory), SaveFiles.subject)
     }
 
     private static func bytes(_ value: Int64) -> [UInt8] {

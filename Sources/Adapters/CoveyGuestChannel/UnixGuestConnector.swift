@@ -42,6 +42,7 @@ package struct UnixGuestConnector: GuestConnector {
     private static func session(_ vsock: HybridVsock, _ reactor: Reactor, requestDeadline: Duration) async throws
         -> any GuestSession
     {
+        try await awaitTransport(vsock, reactor)
         var helloDeadline = Duration.milliseconds(500)
         while true {
             let stream = try await port(vsock, reactor)
@@ -56,10 +57,19 @@ package struct UnixGuestConnector: GuestConnector {
         }
     }
 
+    /// Waits until the guest refuses a port that nobody uses. It has then seen the transport reset, so the next connection
+    /// is rarely lost to it.
+    private static func awaitTransport(_ vsock: HybridVsock, _ reactor: Reactor) async throws {
+        let unused = HybridVsock(socket: vsock.socket, port: 0)
+        do {
+            try await withDeadline(.seconds(2), "the vsock transport") { try await unused.connect(reactor).shutdown() }
+        } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {}
+    }
+
     /// Connects to a guest's port once it listens: one that boots does not at first, and nothing says when. What is not
     /// answered is asked again: VMMs give a request up after 2 seconds, and may not say so.
     private static func port(_ vsock: HybridVsock, _ reactor: Reactor) async throws -> ByteStream {
-        var pause = Duration.milliseconds(10)
+        var pause = Duration.milliseconds(4)
         while true {
             do {
                 return try await withDeadline(.seconds(2), "the handshake with \(vsock.text)") {
@@ -68,7 +78,7 @@ package struct UnixGuestConnector: GuestConnector {
             } catch let error as CoveyError where error.code == .unavailable || error.code == .deadline {
                 try await Task.sleep(for: pause)
             }
-            pause = min(pause * 2, .milliseconds(200))
+            pause = min(pause * 1.5, .milliseconds(200))
         }
     }
 

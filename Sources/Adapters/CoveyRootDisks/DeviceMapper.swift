@@ -44,13 +44,29 @@ struct DeviceMapper: ~Copyable {
         var minor: UInt32 = 0
         try check("ioctl DM_DEV_CREATE", name) { covey_mapper_create(control.raw, name, &minor) }
         do {
-            try load(name, targets)
-            try check("ioctl DM_DEV_SUSPEND", name) { covey_mapper_resume(control.raw, name) }
+            try reload(name, targets)
         } catch {
             try remove(name)
             throw error
         }
         return DeviceMapper.path(minor)
+    }
+
+    /// Replaces a device's table, also while it is open.
+    func reload(_ name: String, _ targets: [Target]) throws {
+        try load(name, targets)
+        try check("ioctl DM_DEV_SUSPEND", name) { covey_mapper_resume(control.raw, name) }
+    }
+
+    func firstTarget(of name: String) throws(SystemError) -> Target {
+        var target = covey_mapped_target()
+        try check("ioctl DM_TABLE_STATUS", name) { covey_mapper_first_target(control.raw, name, &target) }
+        func text(_ bytes: UnsafeRawBufferPointer) -> String {
+            String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
+        }
+        return Target(
+            sectors: target.length, type: withUnsafeBytes(of: target.type, text),
+            parameters: withUnsafeBytes(of: target.parameters, text))
     }
 
     private func load(_ name: String, _ targets: [Target]) throws {

@@ -232,19 +232,26 @@ extension RootDisks: LayeringDiskStore {
         try await layered.branch(source, to: path, as: layer, over: image)
     }
 
-    package func checkLayers(at path: String) async throws {
-        let files = [LayeredDisks.list(path), OverlayDisks.file(path), FileDisks.file(path)]
-        guard files.contains(where: { fileExists($0) }) else { throw RootDisks.notLayered }
+    package func canLayer(at path: String, for driver: DriverName) async throws -> Bool {
+        isQcow2(path) || driver == .qemu && fileExists(FileDisks.file(path))
+    }
+
+    private func isQcow2(_ path: String) -> Bool {
+        fileExists(LayeredDisks.list(path)) || fileExists(OverlayDisks.file(path))
     }
 
     private static var notLayered: CoveyError {
-        CoveyError(
-            .unsupported, "a device-mapper root disk cannot be shared",
-            remedy: "set disk.strategy to qcow2 or reflink, and recreate the VM")
+        CoveyError(.unsupported, "a device-mapper root disk cannot have layers")
     }
 
     package func share(_ source: String, with path: String, over image: StoredImage) async throws {
-        do { try await layered.share(source, with: path, over: image) } catch {
+        do {
+            if isQcow2(source) {
+                try await layered.share(source, with: path, over: image)
+            } else {
+                try await replace(at: path, byCopyOf: source, over: image)
+            }
+        } catch {
             throw CoveyError.wrapping(error, "root disk \(path) cannot be created")
         }
     }

@@ -28,7 +28,9 @@ package struct MappedDisks: RootDiskStore {
             do {
                 let grown = try isNew ? wanted.bytes : files.grown(to: size, over: image)
                 let device = try attach(files, image, size: grown)
-                return RootDisk(strategy: .deviceMapper, path: device, format: .raw, isDevice: true)
+                var disk = RootDisk(strategy: .deviceMapper, path: device, format: .raw, isDevice: true)
+                if fileExists(files.tail) { disk.tail = files.tail }
+                return disk
             } catch {
                 if isNew { try files.remove() }
                 throw error
@@ -40,8 +42,7 @@ package struct MappedDisks: RootDiskStore {
         try await pool.copying { given in
             let (from, files) = (MappedFiles(source), MappedFiles(path))
             guard try from.present(over: image) else { return }
-            // What the device holds in memory is in its files once it is gone.
-            try detach(source)
+            try flush(source)
             try files.fill(from: from, over: image) { given.isRaised }
         }
     }
@@ -61,10 +62,17 @@ package struct MappedDisks: RootDiskStore {
         }
     }
 
-    /// `covey-INSTANCE-FOLDER`: a machine's folder is named by its id.
+    /// `covey-INSTANCE-FOLDER`: a machine's folder is named by its id. Other disks have an id in their own name.
     private func name(_ path: String) -> String {
-        let folder = parentFolder(path).split(separator: "/").last.map { String($0) } ?? "root"
+        let folder = path.split(separator: "/").last { $0 != "root" } ?? "root"
         return "covey-\(instance)-\(folder.prefix(64))"
+    }
+
+    /// Writes what the device holds in memory to its files.
+    private func flush(_ path: String) throws {
+        guard let mapper = try? DeviceMapper(), let device = try mapper.find(name(path)) else { return }
+        let opened = try openFile(device, .readOnly)
+        try check("fsync", device) { fsync(opened.raw) }
     }
 
     private func detach(_ path: String) throws {
@@ -79,28 +87,39 @@ package struct MappedDisks: RootDiskStore {
         try mapper.remove(name(path))
     }
 
-    /// The device, made where it is not there or has another size.
+    /// The device, made where it is not there, and grown where it is smaller.
     private func attach(_ files: MappedFiles, _ image: StoredImage, size: Int64) throws -> String {
         let mapper = try DeviceMapper()
         let name = name(files.path)
         if let device = try mapper.find(name) {
-            if try blockSize(device) == size { return device }
+            let present = try blockSize(device)
+            if present == size { return device }
+            if present > 0 {
+                try withTable(try mapper.firstTarget(of: name), files, size: size) { try mapper.reload(name, $0) }
+                return device
+            }
+            // A daemon died before it had loaded the table.
             try mapper.remove(name)
         }
+        try files.revalidate()
         let below = try LoopDevice(image.path, readOnly: true)
         let changes = try LoopDevice(files.changes, readOnly: false)
-        let whole = image.size.bytes / MappedDisks.sector
-        var targets = [
-            DeviceMapper.Target(
-                sectors: UInt64(whole), type: "snapshot",
-                parameters: "\(below.number) \(changes.number) P \(MappedDisks.chunk)")
-        ]
-        let rest = size / MappedDisks.sector - whole
-        guard rest > 0 else { return try mapper.make(name, targets) }
+        let snapshot = DeviceMapper.Target(
+            sectors: UInt64(image.size.bytes / MappedDisks.sector), type: "snapshot",
+            parameters: "\(below.number) \(changes.number) P \(MappedDisks.chunk)")
+        return try withTable(snapshot, files, size: size) { try mapper.make(name, $0) }
+    }
+
+    /// Adds the part beyond the image, whose loop device lasts only if `load` uses it.
+    private func withTable<T>(
+        _ snapshot: DeviceMapper.Target, _ files: MappedFiles, size: Int64, _ load: ([DeviceMapper.Target]) throws -> T
+    ) throws -> T {
+        let rest = size / MappedDisks.sector - Int64(snapshot.sectors)
+        guard rest > 0 else { return try load([snapshot]) }
         try files.extend(to: rest * MappedDisks.sector)
         let tail = try LoopDevice(files.tail, readOnly: false)
-        targets.append(DeviceMapper.Target(sectors: UInt64(rest), type: "linear", parameters: "\(tail.number) 0"))
-        return try mapper.make(name, targets)
+        let linear = DeviceMapper.Target(sectors: UInt64(rest), type: "linear", parameters: "\(tail.number) 0")
+        return try load([snapshot, linear])
     }
 }
 
@@ -165,10 +184,21 @@ struct MappedFiles {
         }
     }
 
+    /// A write that fails, as on a full disk, makes the kernel mark the whole store as invalid. It records nothing from
+    /// then on, so the store is as after a power cut, and the mark can be removed. The header begins with a magic number
+    /// and that flag. Source: Linux, `drivers/md/dm-snap-persistent.c`.
+    func revalidate() throws {
+        let file = try openFile(changes, [.readWrite, .noFollow])
+        guard try readBytes(file.raw, at: 0, count: 8, changes) == Array("SnAp".utf8) + [0, 0, 0, 0] else { return }
+        try writeAll(file.raw, [1], at: 4, changes)
+    }
+
     /// Makes the second file of a size, larger than before.
     func extend(to size: Int64) throws {
         let file = try openFile(tail, [.writeOnly, .create, .noFollow])
+        guard try FileFacts(descriptor: file.raw).size != size else { return }
         try check("ftruncate", tail) { ftruncate(file.raw, off_t(size)) }
+        try check("fsync", tail) { fsync(file.raw) }
     }
 
     /// Removes all; idempotent.

@@ -16,14 +16,17 @@ package struct RootDisks: MachineDiskStore {
     private let pool = BlockingPool("covey-disks")
     /// How new disks are made.
     package let strategy: DiskStrategy
+    /// Whether a driver that cannot open a disk of that strategy may get a mapped one.
+    private let hasDeviceMapper: Bool
 
     /// A store of an instance that makes new disks by one strategy. Without `patches`, guests grow their file systems.
     package init(
-        _ strategy: DiskStrategy, instance: InstanceID, merger: (any LayerMerger)? = nil,
+        _ strategy: DiskStrategy, instance: InstanceID, hasDeviceMapper: Bool = false, merger: (any LayerMerger)? = nil,
         patches: GrowthPatchCache? = nil
     ) {
         self.patches = patches
         self.strategy = strategy
+        self.hasDeviceMapper = hasDeviceMapper
         self.merger = merger
         mapped = MappedDisks(instance)
     }
@@ -58,7 +61,7 @@ package struct RootDisks: MachineDiskStore {
         }
         // What an interrupted attempt left.
         if present(path) != nil || fileExists(RootDisks.marker(path)) { try await remove(at: path) }
-        let strategy = strategy.usable(by: driver)
+        let strategy = strategy.usable(by: driver, hasDeviceMapper: hasDeviceMapper)
         let size = size ?? max(image.size, .defaultRootDisk)
         var patch = GrowthPatch()
         if let patches, size >= .defaultRootDisk, image.size < .defaultRootDisk {
@@ -98,6 +101,11 @@ package struct RootDisks: MachineDiskStore {
             try check("link", target) { link(file, target) }
             try syncFolder(parentFolder(target))
         }
+    }
+
+    package func growDevice(at path: String, over image: StoredImage, to size: ByteCount) async throws {
+        guard present(path) == .deviceMapper, try await layered.stack(at: path) == nil else { return }
+        _ = try await create(at: path, over: image, size: size)
     }
 
     package func capacity(at path: String, over image: StoredImage) async throws -> ByteCount? {
@@ -145,7 +153,7 @@ package struct RootDisks: MachineDiskStore {
     }
 
     /// How the disk that is there was made; shared and copied files are the same from then on.
-    private func present(_ path: String) -> DiskStrategy? {
+    func present(_ path: String) -> DiskStrategy? {
         if fileExists(RootDisks.marker(path)) { return nil }
         if fileExists(OverlayDisks.file(path)) { return .qcow2 }
         if fileExists(FileDisks.file(path)) { return strategy == .reflink ? .reflink : .copy }

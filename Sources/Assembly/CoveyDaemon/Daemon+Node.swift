@@ -58,6 +58,8 @@ extension Daemon {
             images: images, kernels: kernels,
             disks: RootDisks(
                 disks.first(where: \.chosen)?.strategy ?? .qcow2, instance: identity.instance,
+                hasDeviceMapper: settings.diskStrategy == .auto
+                    && disks.contains { $0.strategy == .deviceMapper && $0.available },
                 merger: QEMULayerMerger(),
                 patches: GrowthPatchCache(Ext4Resizer()) { [logger] error in
                     logger.warning("the guest will grow its root file system", metadata: ["reason": "\(error)"])
@@ -141,6 +143,7 @@ extension Daemon {
     private func defaultMachine(hasNetwork: Bool) -> MachineSpec {
         var spec = MachineSpec(image: "")
         (spec.cpus, spec.memory) = (settings.defaultCPUs, settings.defaultMemory)
+        spec.setDriver(settings.driver)
         if hasNetwork { spec.networks = [NetworkAttachment(network: Networks.defaultName)] }
         return spec
     }

@@ -300,7 +300,8 @@ package struct Daemon: Sendable {
                 version: CoveyVersion.current, commit: settings.commit, instance: "\(identity.instance)",
                 root: settings.root),
             defaults: MachineDefaults(
-                cpus: settings.defaultCPUs, memory: settings.defaultMemory, accel: settings.accelerator),
+                cpus: settings.defaultCPUs, memory: settings.defaultMemory, accel: settings.accelerator,
+                driver: settings.driver),
             limits: MachineLimits(cpus: host.cpus, memory: host.memory), architecture: host.architecture,
             rateLimit: settings.rateLimit.map { RateLimit(configured: $0) } ?? RateLimit(),
             catalogs: settings.catalogs.map(\.name))
@@ -334,7 +335,8 @@ package struct Daemon: Sendable {
         let service = ReloadService(keeper: configuration) { [log, settings] reading in
             log.configure(reading.logLevel)
             server.change(
-                defaults: MachineDefaults(cpus: reading.cpus, memory: reading.memory, accel: settings.accelerator),
+                defaults: MachineDefaults(
+                    cpus: reading.cpus, memory: reading.memory, accel: settings.accelerator, driver: settings.driver),
                 rateLimit: RateLimit(configured: reading.rateLimit))
         }
         return [.init(service: service)]

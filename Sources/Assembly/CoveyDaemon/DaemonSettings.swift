@@ -25,6 +25,8 @@ package struct DaemonSettings: Sendable {
     package var defaultMemory: ByteCount
     /// The accelerator of machines that leave it open.
     package var accelerator: Accelerator
+    /// The driver of VMs that name none.
+    package var driver = DriverChoice.qemu
     /// How root disks are made.
     package var diskStrategy: DiskStrategyChoice
     /// What can be configured of the node.

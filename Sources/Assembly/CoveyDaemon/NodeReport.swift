@@ -2,7 +2,6 @@ internal import CoveyCluster
 internal import CoveyEtcdStore
 internal import CoveyModel
 internal import CoveyNetwork
-internal import CoveyQEMU
 internal import CoveySystem
 internal import CoveyVMM
 
@@ -25,7 +24,7 @@ struct NodeReport {
         var found: [DriverFacts] = []
         for driver in drivers {
             var facts = await driver.fingerprint()
-            facts.forks = driver is QEMUDriver
+            facts.forks = driver is any SharingVMMDriver
             facts.givesMemoryBack = facts.available
             found.append(facts)
         }

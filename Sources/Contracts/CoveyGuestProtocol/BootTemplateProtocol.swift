@@ -7,6 +7,8 @@ package import CoveyModel
 package enum BootTemplateProtocol {
     /// The kernel argument that asks for this.
     package static let kernelArgument = "covey.template=1"
+    /// The same for a VMM that cannot reset devices. The guest keeps them, and its disks are empty until the restore.
+    package static let keepingKernelArgument = "covey.template=keep"
     /// Agents that do not know the argument never print it. The programs are replaced before the daemon restarts, so the
     /// two sides can be of different releases: e13992a prints and looks for this without the version.
     package static let ready = "boot template: waiting for the host, version 2"
@@ -21,6 +23,8 @@ package enum BootTemplateProtocol {
         package let pluggedDevices: Int
         /// Whether the VM maps the template, so that the host cannot take freed pages back.
         package let sharesMemory: Bool
+        /// For a guest that has kept its devices, the serials of its disks.
+        package var disks: [String] = []
 
         /// - Parameter seed: At least 32 random bytes.
         package init(clock: Timestamp, seed: [UInt8], pluggedDevices: Int, sharesMemory: Bool) {
@@ -32,6 +36,11 @@ package enum BootTemplateProtocol {
         package init?(line: [UInt8]) {
             var words = line.split { $0 <= UInt8(ascii: " ") }
             if words.count == 2 { words.insert(contentsOf: [[UInt8(ascii: "0")], [UInt8(ascii: "0")]], at: 1) }
+            if words.count == 5 {
+                disks = words.removeLast().split(separator: UInt8(ascii: ",")).map {
+                    String(decoding: $0, as: UTF8.self)
+                }
+            }
             let numbers = words.prefix(3).compactMap { Int64(String(decoding: $0, as: UTF8.self)) }
             guard words.count == 4, numbers.count == 3, words[3].count >= 64 else { return nil }
             (clock, seed) = (Timestamp(milliseconds: numbers[0]), Array(words[3]))
@@ -40,7 +49,9 @@ package enum BootTemplateProtocol {
 
         /// The bytes on the console.
         package var line: [UInt8] {
-            Array("\(clock.milliseconds) \(pluggedDevices) \(sharesMemory ? 1 : 0) ".utf8) + seed + [10]
+            let end = disks.isEmpty ? "\n" : " \(disks.joined(separator: ","))\n"
+            return Array("\(clock.milliseconds) \(pluggedDevices) \(sharesMemory ? 1 : 0) ".utf8) + seed
+                + Array(end.utf8)
         }
     }
 }

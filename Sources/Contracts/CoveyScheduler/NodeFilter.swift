@@ -39,6 +39,9 @@ struct NodeFilter: Hashable {
         }
         if requirements.needsNetwork, node.status.hasNetworks == false { return "networking is unavailable on it" }
         let drivers = node.status.drivers
+        if requirements.acceptsFirecracker, drivers.contains(where: { $0.driver == .firecracker && $0.available }) {
+            return nil
+        }
         guard let name = requirements.driver ?? drivers.first?.driver else { return nil }
         guard let driver = drivers.first(where: { $0.driver == name && $0.available }) else {
             return "the \(name.rawValue) driver is unavailable on it"

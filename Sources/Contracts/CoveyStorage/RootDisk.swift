@@ -17,6 +17,8 @@ package struct RootDisk: Hashable, Codable, Sendable {
     package var between: [String]
     /// Whether the path is a block device and not a file.
     package var isDevice: Bool
+    /// The sparse file with what a device has beyond the end of its image.
+    package var tail: String?
 
     /// Makes a root disk.
     package init(
@@ -47,7 +49,7 @@ package protocol RootDiskStore: Sendable {
     func create(at path: String, over image: StoredImage, size: ByteCount?) async throws -> RootDisk
 
     /// Makes a disk that holds what another one holds, over the same image, sharing blocks where the file system can.
-    /// Where there is no other disk it makes none; a disk that is there is replaced. No VMM may have either open.
+    /// Where there is no other disk it makes none; a disk that is there is replaced. No VMM may write to either.
     ///
     /// - Parameters:
     ///   - source: The other disk's name.
@@ -79,6 +81,12 @@ package protocol MachineDiskStore: RootDiskStore {
     /// Makes a raw file on the same file system a VM's disk, by a hard link. One that is there is replaced.
     func install(_ file: String, at path: String, imageDigest: String) async throws
 
+    /// Moves a raw file with a disk's content into its place. After a crash the disk is the old or the new one.
+    func replace(at path: String, byRawFile file: String, over image: StoredImage) async throws
+
+    /// Grows a disk that is a block device, also while a guest runs. Other disks are grown by their VMM.
+    func growDevice(at path: String, over image: StoredImage, to size: ByteCount) async throws
+
     /// The size that a guest sees, also while it runs; nil if there is no disk.
     func capacity(at path: String, over image: StoredImage) async throws -> ByteCount?
 }
@@ -109,11 +117,11 @@ package protocol LayeringDiskStore: RootDiskStore {
     /// `layer`. Nobody may write to `source` meanwhile; it is not changed.
     func branch(_ source: String, to path: String, as layer: String, over image: StoredImage) async throws
 
-    /// Errors: ``ErrorCode/unsupported`` for a disk that cannot have layers.
-    func checkLayers(at path: String) async throws
+    /// Whether a disk can get layers and still be opened by a driver. Otherwise it is shared by copying it.
+    func canLayer(at path: String, for driver: DriverName) async throws -> Bool
 
     /// Makes an empty overlay over the layers of another disk; one that is there is replaced. Nobody may write to the
-    /// other one's layers.
+    /// other one's layers. A disk without layers is copied, and nobody may write to it meanwhile.
     func share(_ source: String, with path: String, over image: StoredImage) async throws
 
     /// Makes a raw file, which goes from its place, the layer of a new disk that stands on nothing else.

@@ -102,6 +102,7 @@ struct DaemonCommand: AsyncParsableCommand {
         settings.defaultCPUs = configuration.cpus
         settings.defaultMemory = configuration.memory
         settings.accelerator = configuration.accel
+        settings.driver = configuration.driver
         settings.diskStrategy = configuration.diskStrategy
         settings.node.consoleLimit = configuration.consoleLimit
         settings.socketGroup = try configuration.socketGroup.map { try group($0) }

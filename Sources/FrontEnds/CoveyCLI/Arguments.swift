@@ -24,7 +24,7 @@ extension ScratchDisk: ExpressibleByArgument {
     package init?(argument: String) { self.init(argument) }
 }
 
-extension DriverName: ExpressibleByArgument {}
+extension DriverChoice: ExpressibleByArgument {}
 extension Accelerator: ExpressibleByArgument {}
 extension PlacementStrategy: ExpressibleByArgument {}
 extension PartitionPolicy: ExpressibleByArgument {}

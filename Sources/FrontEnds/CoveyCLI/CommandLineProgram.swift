@@ -45,6 +45,8 @@ package enum CommandLineProgram {
     private static func run(_ arguments: [String]) async -> Int32 {
         if let plain = MachineExec.plain(arguments) { return await plain.execute() }
         if let plain = MachineRun.plain(arguments) { return await plain.execute() }
+        if let plain = ForkCommand.plain(arguments) { return await plain.execute() }
+        if let plain = SnapshotRestoreCommand.plain(arguments) { return await plain.execute() }
         // The parser would first build the options of every command.
         if arguments == ["--version"] {
             Standard.output("\(CoveyVersion.current)\n")

@@ -27,6 +27,8 @@ package struct DaemonConfiguration: Hashable, Sendable {
     package var logFormat: LogFormat
     /// The accelerator of machines that name none.
     package var accel: Accelerator
+    /// The driver of VMs that name none.
+    package var driver: DriverChoice
     /// CPUs of machines that name none.
     package var cpus: Int
     /// Memory of machines that name none.

@@ -48,7 +48,8 @@ package struct ResolvedConfiguration: Sendable {
             consoleLimit: try reader.size(.consoleLimit, .kibibytes(64)...(.gibibytes(64))),
             diskStrategy: try reader.word(.diskStrategy), imageMirror: try reader.text(.imageMirror),
             logLevel: try reader.word(.logLevel), logFormat: try reader.word(.logFormat),
-            accel: try reader.word(.machineAccel), cpus: try reader.number(.machineCPUs, 1...1024),
+            accel: try reader.word(.machineAccel), driver: try reader.word(.machineDriver),
+            cpus: try reader.number(.machineCPUs, 1...1024),
             memory: try reader.size(.machineMemory, .mebibytes(64)...(.gibibytes(1024))),
             dockerMemory: try reader.size(.dockerMemory, .mebibytes(64)...(.gibibytes(1024))),
             e2bDomain: try reader.text(.e2bDomain),
@@ -376,6 +377,7 @@ private struct SettingReader {
         case .machineAccel: "auto"
         case .machineBootTemplates: "8"
         case .machineCPUs: "1"
+        case .machineDriver: "qemu"
         case .machineMemory: "256M"
         case .networkMode: "auto"
         case .networkNames: "127.0.0.153:5354"

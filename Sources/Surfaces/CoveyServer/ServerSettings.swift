@@ -60,12 +60,17 @@ package struct MachineDefaults: Hashable, Sendable {
     package var memory: ByteCount
     /// The accelerator.
     package var accel: Accelerator
+    /// The VMM.
+    package var driver: DriverChoice
 
     /// Makes defaults.
-    package init(cpus: Int = 1, memory: ByteCount = .mebibytes(256), accel: Accelerator = .auto) {
+    package init(
+        cpus: Int = 1, memory: ByteCount = .mebibytes(256), accel: Accelerator = .auto, driver: DriverChoice = .qemu
+    ) {
         self.cpus = cpus
         self.memory = memory
         self.accel = accel
+        self.driver = driver
     }
 }
 

@@ -1,44 +1,12 @@
 #!/bin/bash
-# Runs in the nested VM, and prints TAP: VMs on Firecracker, from the OCI image `nginx`. A step continues with the VMs of
-# those before it.
+# Runs in the nested VM: VMs that boot cold on Firecracker, from the OCI image `nginx`.
 # shellcheck disable=SC2317 # The steps are called by name.
-set -uo pipefail
-root=/var/lib/covey-test
-export COVEY_HOST=unix:$root/covey.sock COVEY_MACHINE_BOOT_TEMPLATES=0
-export COVEY_GUEST_KERNEL_ARGUMENTS='cryptomgr.notests mitigations=off'
+# shellcheck source=Tests/CoveyMachineTests/Firecracker/steps.sh
+. /payload/steps.sh
+export COVEY_MACHINE_BOOT_TEMPLATES=0
 options=(--driver firecracker --memory 128M)
 
-same() {
-    [ "$1" = "$2" ] && return
-    echo "expected '$1', but got '$2'" >&2
-    return 1
-}
-
-contains() {
-    [[ $2 == *"$1"* ]] && return
-    echo "expected '$1' in '$2'" >&2
-    return 1
-}
-
-eventually() {
-    local deadline=$((SECONDS + 60))
-    until "$@" &>/dev/null; do
-        [ $SECONDS -lt $deadline ] || { "$@" && return; } || return 1
-        sleep 0.5
-    done
-}
-
-status() { covey vm inspect "$1" -o json | jq -r ".status | $2"; }
-has_status() { same "$3" "$(status "$1" "$2")"; }
-guest() { covey exec "$1" -- sh -ec "$2"; }
-boot_id() { guest "$1" 'cat /proc/sys/kernel/random/boot_id'; }
 page() { timeout 20 busybox wget -qO- "http://127.0.0.1:8080/${1:-}"; }
-
-start_daemon() {
-    setsid covey daemon --root $root </dev/null &>>/run/daemon.log &
-    echo $! >/run/daemon.pid
-    eventually covey ps -q
-}
 
 run_once() {
     local output code=0
@@ -117,8 +85,7 @@ adopt() {
     local boot pid
     boot=$(boot_id web)
     pid=$(status web .pid)
-    kill -KILL "$(cat /run/daemon.pid)"
-    eventually test ! -e "/proc/$(cat /run/daemon.pid)/exe"
+    kill_daemon
     start_daemon
     same "$boot" "$(boot_id web)"
     has_status web .pid "$pid"
@@ -168,34 +135,31 @@ keep_volume() {
     same 'while stopped' "$(page)"
 }
 
-remove() {
-    covey rm -f next peer
-    covey volume rm site
-    same '' "$(pgrep -x firecracker || true)"
-    same '' "$(find "$root/run/vm" "$root/vms" -mindepth 1 -maxdepth 1 ! -name '.*')"
-    same '' "$(covey doctor --leaks -q)"
+halt() {
+    covey vm start peer
+    guest peer 'echo "reboot: System halted" >/dev/console; sleep 7'
+    covey exec -d peer -- sh -c 'sleep 1; poweroff -f'
+    eventually has_status peer '[.phase, .lastEnd] | join(" ")' 'stopped poweredOff'
 }
 
-steps=(
-    run_once serve exec_streams copy_running network console_input pause suspend_and_resume grow_disk adopt
-    reboot_and_power_off panic killed_vmm stop copy_stopped keep_volume remove
-)
-install /payload/firecracker /usr/local/bin/
-cp -a /payload/root $root
-start_daemon
-echo "1..${#steps[@]}"
-failed=0
-for index in "${!steps[@]}"; do
-    began=$SECONDS
-    # A subshell that is the condition of `if` would ignore `set -e`.
-    (set -ex && "${steps[index]}") &>/run/step.log
-    result=$?
-    if [ $result = 0 ]; then
-        echo "ok $((index + 1)) - ${steps[index]} ($((SECONDS - began)) s)"
-    else
-        failed=1
-        echo "not ok $((index + 1)) - ${steps[index]}: $(tail -n 12 /run/step.log | tr '\n' '|')"
-    fi
-done
-[ $failed = 0 ] || tail -n 40 /run/daemon.log | sed 's/^/# /'
-exit $failed
+devices() {
+    contains virtio_rng "$(guest web 'cat /sys/class/misc/hw_random/rng_current')"
+    [[ $(covey logs --console web) != *Fatal* ]]
+    guest web sync
+    [ "$(covey vm stats web -o json | jq '[.. | .diskWrittenBytes? | numbers][0]')" -gt 5000000 ]
+}
+
+confinement() {
+    local pid kind
+    pid=$(status web .pid)
+    for kind in mnt pid net ipc uts; do [ "$(readlink "/proc/$pid/ns/$kind")" != "$(readlink "/proc/1/ns/$kind")" ]; done
+    same 'dev/fd dev/kvm dev/net/tun usr/local/bin/firecracker vmm/api vmm/guest vmm/log' \
+        "$(find "/proc/$pid/root/" -name proc -prune -o ! -type d -printf '%P\n' | sort | xargs)"
+    same '1 self thread-self' "$(cd "/proc/$pid/root/proc" && echo *)"
+    same lo: "$(awk 'NR > 2 { print $1 }' "/proc/$pid/net/dev" | xargs)"
+    same '0000000000000000 1 2' "$(awk '/^(CapBnd|NoNewPrivs|Seccomp):/ { print $2 }' "/proc/$pid/status" | xargs)"
+    same '' "$(find -L "/proc/$pid/fd" -mindepth 1 -maxdepth 1 -type d)"
+}
+
+run_steps run_once serve confinement exec_streams copy_running devices network console_input pause suspend_and_resume \
+    grow_disk adopt reboot_and_power_off halt panic killed_vmm stop copy_stopped keep_volume remove_all

@@ -1,3 +1,5 @@
+import CoveyModel
+import CoveySystem
 import Testing
 
 @Suite("A real Firecracker under nested KVM", .tags(.machine))
@@ -18,4 +20,51 @@ struct LongFirecrackerTests {
 struct LongFirecrackerConformanceTests {
     @Test("it passes the driver conformance suite")
     func conforms() async throws { try await NestedKVM.expectSuccess(of: "conformance.sh") }
+}
+
+@Suite("Copies of Firecracker VMs on ext4", .tags(.machine))
+struct LongFirecrackerExt4Tests {
+    @Test("templates, forks, snapshots, pools and backups work on device-mapper disks, which survive a full host disk")
+    func copies() async throws { try await expectCopies(on: "ext4") }
+}
+
+@Suite("Copies of Firecracker VMs on XFS", .tags(.machine))
+struct LongFirecrackerXFSTests {
+    @Test("templates, forks, snapshots, pools and backups work on reflinks")
+    func copies() async throws { try await expectCopies(on: "xfs") }
+}
+
+@Suite("Firecracker under stress", .tags(.machine))
+struct LongFirecrackerRecoveryTests {
+    @Test("a VM survives 50 resumes, a daemon kill at each step of a fork, full memory and a change of driver")
+    func recovery() async throws { try await NestedKVM.expectSuccess(of: "recovery.sh") }
+}
+
+@Suite("Sandboxes on Firecracker", .tags(.machine))
+struct LongFirecrackerSandboxTests {
+    @Test("a running Python process is forked five times, and the E2B SDK creates, pauses and forks a sandbox")
+    func sandboxes() async throws {
+        try await NestedKVM.expectSuccess(of: "sandboxes.sh", root: SandboxClients.root(with: [.dev])) { host in
+            try await runScript(
+                #"cp -a "$1"/.build/sandboxes/lib/*/site-packages "$2/payload/sdk""#, Programs.checkout, host.folder)
+        }
+    }
+}
+
+@Suite("The benchmark for hosts with KVM", .tags(.machine))
+struct LongFirecrackerBenchmarkTests {
+    @Test("it runs unchanged in the nested VM, and both drivers pass its checks")
+    func hardware() async throws {
+        try await NestedKVM.expectSuccess(of: "hardware.sh") { host in
+            try await runScript(
+                #"cp -r "$1/Benchmarks" "$3/" && cp "$2" "$3/kernel.deb""#, Programs.checkout,
+                host.programs.kernelPackage, "\(host.folder)/payload")
+        }
+    }
+}
+
+private func expectCopies(on fileSystem: String) async throws {
+    try await NestedKVM.expectSuccess(of: "copies.sh") { host in
+        try writeFileAtomically("\(host.folder)/payload/variant", Array(fileSystem.utf8))
+    }
 }

@@ -10,9 +10,13 @@ enum NestedKVM {
     /// Runs a script that prints TAP, and records an issue for each step that failed.
     ///
     /// It finds the programs in `PATH`, and `firecracker` and a daemon's `root` in `/payload`. That root has a kernel and
-    /// what `prepare` adds, which is much faster on the host.
-    static func expectSuccess(of script: String, prepare: (TestHost) async throws -> Void = { _ in }) async throws {
-        try await TestHost.with(kernel: true, networking: false, templates: false) { host in
+    /// what `prepare` adds, which is much faster on the host. That may also put files into the host's `payload`.
+    static func expectSuccess(
+        of script: String, root: String? = nil, prepare: (TestHost) async throws -> Void = { _ in }
+    ) async throws {
+        try await TestHost.with(start: false, networking: false, templates: false) { host in
+            if let root { try await host.start(copying: root) } else { try await host.startWithKernel() }
+            try makeFolder("\(host.folder)/payload", mode: 0o755)
             try await prepare(host)
             let payload = try await payload(script, from: host)
             let outcome = try await runProgram(
@@ -30,7 +34,7 @@ enum NestedKVM {
         let copy = """
             mkdir -p "$1/bin" "$1/lib" "$1/root"
             cp "$2" "$1/main"
-            cp "$3/firecracker" "$1/"
+            cp "$3/firecracker" "${2%/*}/steps.sh" "$1/"
             cp "$4"/covey "$4"/covey-guard "$4"/covey-guest* "$4"/covey-driver-check "$1/bin/"
             ldd "$1/bin/covey" "$1/bin/covey-driver-check" | grep -o '/[^ ]*/swift/[^ ]*' | sort -u | xargs -r cp -t "$1/lib"
             """

@@ -38,7 +38,7 @@ struct LongSandboxTests {
 }
 
 /// Runs Python modules of the directory `Sandboxes`.
-private enum SandboxClients {
+enum SandboxClients {
     static func command(_ modules: [String], _ programs: Programs, _ environment: [String]) -> [String] {
         [
             "env", "-i", "PATH=\(programs.folder):/usr/bin",
@@ -70,7 +70,7 @@ private enum SandboxClients {
 
     /// A daemon's root with a kernel and the images, each built by its first `run`. It is kept until the code that builds
     /// or stores them changes.
-    private static func root(with images: [BuiltInImage]) async throws -> String {
+    static func root(with images: [BuiltInImage]) async throws -> String {
         let digest = try await runScript(
             #"cd "$1/Sources"; shift; find "$@" -type f | sort | xargs cat | sha256sum"#, Programs.checkout,
             "Adapters/CoveyArtifacts", "Adapters/CoveySQLiteStore", "Base/CoveyModel/Images",

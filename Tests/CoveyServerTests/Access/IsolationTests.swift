@@ -72,6 +72,8 @@ struct IsolationTests {
             ("host-port:use", Self.change { $0.clusterPorts = [PublishedPort(hostPort: 22, guestPort: 22)] }),
             ("host-nested:use", Self.create { $0.nested = true }),
             ("host-driver:use", Self.create { $0.driver = .firecracker }),
+            ("host-driver:use", Self.create { $0.driver = .auto }),
+            ("host-driver:use", Self.change { $0.driver = .firecracker }),
             ("host-build:use", { _ = try await $0.images.build(.debian(suite: "sid")) }),
             (
                 "host-build:use",

@@ -1,4 +1,5 @@
 internal import CoveyModel
+internal import CoveyStorage
 internal import CoveySystem
 internal import Glibc
 
@@ -30,6 +31,30 @@ enum SparseCopy {
             done += Int64(bytes.count)
         }
         try writer.finish()
+    }
+
+    /// Copies a root disk that is a block device. Only its tail's file knows the holes.
+    static func device(_ disk: RootDisk, over image: StoredImage, to target: String, _ cancellation: Cancellation)
+        throws
+    {
+        let files = [image.path] + (disk.tail.map { [$0] } ?? [])
+        try requireRoom(forCopyOf: files, in: parentFolder(target), "copying a root disk")
+        let device = try openFile(disk.path, .readOnly)
+        try check("fsync", disk.path) { fsync(device.raw) }
+        let size = try check("lseek", disk.path) { lseek(device.raw, 0, SEEK_END) }
+        let output = try openFile(target, [.writeOnly, .create, .exclusive])
+        try check("ftruncate", target) { ftruncate(output.raw, size) }
+        var copier = RangeCopier(to: output.raw, target, cancellation)
+        let zeros = RangeCopier.Zeros.skipped(block: SparseFile.page)
+        let head = disk.tail == nil ? size : Int(image.size.bytes)
+        try copier.copy(0..<head, of: device.raw, to: 0, zeros: zeros)
+        guard let path = disk.tail else { return }
+        let tail = try openFile(path, [.readOnly, .noFollow])
+        var position = 0
+        while let data = try SparseFile.nextData(in: tail.raw, from: position) {
+            try copier.copy(data, of: tail.raw, to: head + data.lowerBound, zeros: zeros)
+            position = data.upperBound
+        }
     }
 
     /// Writes a new file from its front.

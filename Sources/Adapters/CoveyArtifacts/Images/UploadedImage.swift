@@ -178,12 +178,13 @@ struct UploadedImage {
     /// Writes the content of a machine's disk. How its bytes lie is what its store says: a guest may write into a raw
     /// disk whatever begins like another format.
     func flatten(_ disk: RootDisk, over image: StoredImage, to target: String, vm: String) async throws {
+        if disk.isDevice { return try await pool.run { try SparseCopy.device(disk, over: image, to: target, $0) } }
         // The files from the machine's own down, all but the last of them qcow2 where the first one is.
         let files = disk.format == .raw ? [disk.path] : [disk.path] + disk.between + [disk.backing ?? image.path]
         let size = try await pool.run { _ -> ByteCount in
             try requireRoom(forCopyOf: files, in: parentFolder(target), "copying the disk of vm \(vm)")
             if disk.format == .raw {
-                let opened = try openFile(disk.path, disk.isDevice ? .readOnly : [.readOnly, .noFollow])
+                let opened = try openFile(disk.path, [.readOnly, .noFollow])
                 return ByteCount(Int64(try check("lseek", disk.path) { lseek(opened.raw, 0, SEEK_END) }))
             }
             let sizes = try files.indices.dropLast().map { index in

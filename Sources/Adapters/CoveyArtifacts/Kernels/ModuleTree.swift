@@ -13,7 +13,7 @@ struct ModuleTree {
     /// What it loads beside them where it has such a device.
     static let network = ["virtio_net"]
     /// What it loads where it reaches its host by vsock, as on Firecracker and Cloud Hypervisor.
-    static let vsock = ["vmw_vsock_virtio_transport"]
+    static let vsock = ["vmw_vsock_virtio_transport", "virtio_rng"]
     /// What it loads once a disk is plugged in.
     static let plug = ["virtio_pci"]
 

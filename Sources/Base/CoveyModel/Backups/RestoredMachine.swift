@@ -86,7 +86,7 @@ extension MachineRequest {
         egress = spec.egress
         networkLimit = spec.networkLimit
         diskLimit = spec.diskLimit
-        driver = spec.driver
+        driver = spec.driverChoice
         accel = spec.accel
         nested = spec.nested
         restart = spec.restart

@@ -16,6 +16,8 @@ package struct MachineChange: Hashable, Sendable {
     package var diskLimit: TrafficLimit?
     /// The networks that it has in place of its own.
     package var networks: [NetworkAttachment]?
+    /// The VMM of a stopped VM.
+    package var driver: DriverChoice?
     /// Virtual CPUs.
     package var cpus: Int?
     /// Memory.
@@ -76,6 +78,7 @@ package struct MachineChange: Hashable, Sendable {
         for key in removedLabels { machine.metadata.labels[key] = nil }
         machine.metadata.labels.merge(labels) { $1 }
         try life.apply(to: &machine.spec)
+        if driver != nil { try machine.spec.checkAvailability() }
         guard let protected else { return }
         guard !protected || !machine.spec.removeWhenStopped else {
             throw CoveyError(
@@ -88,6 +91,7 @@ package struct MachineChange: Hashable, Sendable {
     /// Applies the options that need no check against the current VM. Validation reads them from the result.
     package func assignValues(to spec: inout MachineSpec) {
         if let cpus { (spec.cpus, spec.cpuLimit) = (cpus, nil) }
+        if let driver { spec.setDriver(driver) }
         if let memory { spec.memory = memory }
         if let restart { spec.restart = restart }
         if let stopTimeout { spec.stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds }
@@ -175,6 +179,7 @@ extension MachineChange {
             parts.append("on \(attachment.network) \(choices.map { $0 ?? "-" }.joined(separator: " "))")
         }
         if networks == [] { parts.append("on none") }
+        if let driver { parts.append("driver \(driver.rawValue)") }
         if let cpus { parts.append("cpus \(cpus)") }
         if let memory { parts.append("memory \(memory)") }
         if let disk { parts.append("disk \(disk)") }

@@ -61,6 +61,7 @@ package struct MachineChangePlan: Hashable, Sendable {
         status = old.status
         self.live = live
         name = old.metadata.name
+        addDriver(old.spec, new.spec)
         addHardware(old.spec, new.spec, image)
         addVolumes(old.spec.volumes, new.spec.volumes)
         addNetworks(old.spec, new.spec)
@@ -103,6 +104,20 @@ package struct MachineChangePlan: Hashable, Sendable {
         }
     }
 
+    private mutating func addDriver(_ old: MachineSpec, _ new: MachineSpec) {
+        func shown(_ spec: MachineSpec) -> String {
+            guard spec.driverSelection?.automatic == true else { return (spec.driver ?? .qemu).rawValue }
+            return spec.driver.map { "auto (\($0.rawValue))" } ?? "auto"
+        }
+        var moment: (ChangeMoment, String?) = (.nextStart, "the root disk is converted then, if necessary")
+        if status.suspended != nil {
+            moment = (.refused, "another driver cannot restore its saved memory, so resume it before the stop")
+        } else if !status.phase.holdsNothing {
+            moment = (.refused, "the driver can only be changed while the VM is stopped")
+        }
+        add("driver", shown(old), shown(new), moment)
+    }
+
     private mutating func addHardware(_ old: MachineSpec, _ new: MachineSpec, _ image: ByteCount?) {
         let (shape, wanted) = (status.shape, MachineShape(new))
         add(
@@ -118,7 +133,8 @@ package struct MachineChangePlan: Hashable, Sendable {
         if old.disk == nil, let disk = new.disk, disk < .defaultRootDisk, growth.1 == nil {
             growth.1 = "a disk that already has the default \(ByteCount.defaultRootDisk) keeps that size"
         }
-        add("disk", (old.disk ?? image)?.description, (new.disk ?? image)?.description, growth)
+        let standard = new.disk ?? ByteCount(0) > .defaultRootDisk ? image.map { max($0, .defaultRootDisk) } : image
+        add("disk", (old.disk ?? standard)?.description, (new.disk ?? image)?.description, growth)
         add(
             "diskLimit", old.diskLimit?.text("iops"), new.diskLimit?.text("iops"),
             moment(
@@ -134,7 +150,8 @@ package struct MachineChangePlan: Hashable, Sendable {
         var free = status.shape?.freeSlots.count ?? 0
         for mount in new where !old.contains(where: { $0.volumeID == mount.volumeID }) {
             let has = mount.volumeID.map { status.volumes.contains($0) && !status.phase.holdsNothing }
-            var moment = moment(has: has, .volumes, "the driver does not support disk hot-plug")
+            var moment = moment(
+                has: has, .volumes, "the driver does not support disk hot-plug; restart the VM, or use --driver qemu")
             if moment == (.now, nil), !status.phase.holdsNothing {
                 if status.phase != .running {
                     moment = (.nextStart, "the VM is \(status.phase.rawValue)")

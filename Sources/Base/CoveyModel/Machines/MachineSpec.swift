@@ -36,6 +36,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var diskLimit: TrafficLimit?
     /// The VMM; nil is the node's default.
     package var driver: DriverName?
+    /// How ``driver`` is chosen; nil if the creator named it, or it is QEMU by default.
+    package var driverSelection: DriverSelection?
     /// The accelerator.
     package var accel: Accelerator
     /// Whether a guest under KVM can run VMs of its own.
@@ -207,7 +209,7 @@ package struct MachineRequest: Hashable, Sendable {
     /// Rate limit per disk; nil is unlimited.
     package var diskLimit: TrafficLimit?
     /// The VMM.
-    package var driver: DriverName?
+    package var driver: DriverChoice?
     /// The accelerator.
     package var accel: Accelerator?
     /// Whether a guest under KVM can run VMs of its own.
@@ -294,10 +296,11 @@ extension MachineSpec {
     package init(_ request: MachineRequest, cpus: Int, memory: ByteCount, accel: Accelerator) {
         self.init(
             image: request.image, wanted: request.noStart ? .stopped : .running, cpus: request.cpus ?? cpus,
-            memory: request.memory ?? memory, disk: request.disk, kernel: request.kernel, driver: request.driver,
+            memory: request.memory ?? memory, disk: request.disk, kernel: request.kernel,
             accel: request.accel ?? accel, restart: request.restart ?? .never, program: request.program,
             environment: request.environment, removeWhenStopped: request.removeWhenStopped,
             ready: request.ready ?? (request.readyProbe == nil ? .image : .probe))
+        if let choice = request.driver { setDriver(choice) }
         readyProbe = request.readyProbe
         volumes = request.volumes
         scratch = request.scratch

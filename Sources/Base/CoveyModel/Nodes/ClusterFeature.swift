@@ -21,6 +21,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case backups
     /// Snapshots that contain volumes or are of paused VMs, and the export and import of volumes.
     case volumeSnapshots = "volume-snapshots"
+    /// `--driver auto`, changing a VM's driver, and the checksum of sparse saved memory.
+    case driverChoice = "driver-choice"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

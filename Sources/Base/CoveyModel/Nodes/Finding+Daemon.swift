@@ -2,7 +2,8 @@ extension Finding {
     /// What a driver says of itself.
     package init(_ facts: DriverFacts) {
         let check = "driver.\(facts.driver.rawValue)"
-        let text = "driver \(facts.driver.rawValue)\(facts.version.map { " \($0)" } ?? ""): "
+        let mark = facts.driver == .cloudHypervisor ? " (experimental)" : ""
+        let text = "driver \(facts.driver.rawValue)\(facts.version.map { " \($0)" } ?? "")\(mark): "
         let reason = facts.reason.map { ": \($0)" } ?? ""
         guard facts.available else {
             // The default alone has to be there.

@@ -85,7 +85,9 @@ extension MachineSpec {
                 throw CoveyError(.invalid, "only a failover uses a replica", remedy: "add --ha, or omit --replicate")
             }
             guard driver ?? .qemu == .qemu else {
-                throw CoveyError(.invalid, "only the qemu driver can replicate disks", remedy: "omit --driver")
+                throw CoveyError(
+                    .invalid, "only the qemu driver can replicate disks",
+                    remedy: "use --driver qemu; covey vm set changes the driver of a stopped VM")
             }
         }
         if let limit = maxReplicaAge {

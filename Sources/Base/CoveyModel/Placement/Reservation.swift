@@ -57,6 +57,8 @@ package struct Demand: Hashable, Sendable {
     package struct Requirements: Hashable, Sendable {
         /// The driver; nil is the node's default.
         package var driver: DriverName?
+        /// Whether Firecracker will do instead.
+        package var acceptsFirecracker = false
         /// The accelerator.
         package var accel = Accelerator.auto
         /// Its image's architecture; nil if it is not known yet.

@@ -121,10 +121,9 @@ extension VirtualMachine {
         let name = metadata.name
         let resource = ResourceReference("vm", name)
         if let driver = status.driver, !drivers.contains(driver) {
-            let able = drivers.map(\.rawValue).joined(separator: ", ")
             throw CoveyError(
-                .unsupported, "the \(driver.rawValue) driver does not support forks",
-                remedy: able.isEmpty ? nil : "create the VM with --driver \(able)", resource: resource)
+                .unsupported, "the \(driver.rawValue) driver does not support \(isSnapshot ? "snapshots" : "forks")",
+                remedy: drivers.contains(.qemu) ? DriverName.changeToQEMU(name) : nil, resource: resource)
         }
         guard spec.task == nil else {
             throw CoveyError(

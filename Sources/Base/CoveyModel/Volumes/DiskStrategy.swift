@@ -62,8 +62,9 @@ extension DiskStrategy {
     ///
     /// Firecracker reads raw disks only. Cloud Hypervisor opens backing files and block devices by name, which the VM's
     /// user may not do. A copy works for both on every file system.
-    package func usable(by driver: DriverName) -> DiskStrategy {
+    package func usable(by driver: DriverName, hasDeviceMapper: Bool = false) -> DiskStrategy {
         switch (self, driver) {
+        case (.qcow2, .firecracker) where hasDeviceMapper: .deviceMapper
         case (_, .qemu), (.reflink, _), (.copy, _), (.deviceMapper, .firecracker): self
         case (.qcow2, _), (.deviceMapper, .cloudHypervisor): .copy
         }

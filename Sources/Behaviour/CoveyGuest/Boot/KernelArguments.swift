@@ -11,8 +11,10 @@ struct KernelArguments: Hashable, Sendable {
     private(set) var endsByReset = false
     /// Whether this boot becomes a boot template: `covey.template=1`.
     private(set) var isTemplate = false
+    /// Whether that template keeps its devices: `covey.template=keep`.
+    private(set) var keepsDevices = false
     /// The serials of the disks from the first on, where the VMM gives them none of ours: `covey.disks=A,B`.
-    private(set) var disks: [String] = []
+    var disks: [String] = []
 
     /// Reads a command line.
     init(_ line: String) {
@@ -22,7 +24,9 @@ struct KernelArguments: Hashable, Sendable {
             switch halves[0] {
             case "covey.root": isRootReadOnly = halves[1] == "ro"
             case "covey.end": endsByReset = halves[1] == "reset"
-            case "covey.template": isTemplate = halves[1] == "1"
+            case "covey.template":
+                keepsDevices = halves[1] == "keep"
+                isTemplate = keepsDevices || halves[1] == "1"
             case "covey.disks":
                 disks = halves[1].utf8.split(separator: UInt8(ascii: ",")).map { Substring($0).trimmed }
             case _: break

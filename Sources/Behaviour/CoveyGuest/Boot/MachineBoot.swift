@@ -3,6 +3,7 @@ package import CoveyGuestProtocol
 package import CoveyModel
 package import CoveySystem
 internal import Glibc
+internal import Synchronization
 
 /// What was found and done on the way from the kernel's start to the root file system.
 package struct MachineBoot {
@@ -13,6 +14,7 @@ package struct MachineBoot {
 
     /// How long disks and the channel may take to appear.
     private static let patience = Duration.seconds(10)
+    private static let earlyListener = Mutex<Int32?>(nil)
 
     /// Prepares the machine: devices, modules, disks, root. Never fails: what goes wrong is on the console and in
     /// ``problem``.
@@ -26,15 +28,23 @@ package struct MachineBoot {
             }
         }
         openConsole()
+        if KernelArguments.own.endsByReset { attempt(showKernelErrors) }
         loadModules("/covey/modules")
         // What stands on PCI shows once that has its drivers.
-        if KernelArguments.own.isTemplate || !PluggedDisks.paths.isEmpty { loadModules(PluggedDisks.moduleList) }
+        let expectsPCI = KernelArguments.own.isTemplate && !KernelArguments.own.keepsDevices
+        if expectsPCI || !PluggedDisks.paths.isEmpty { loadModules(PluggedDisks.moduleList) }
         let devices = virtioDevices()
         if devices[.network] != nil { loadModules("/covey/network") }
         if devices[.vsock] != nil { loadModules("/covey/vsock") }
         var pluggedDevices: Int?
         if KernelArguments.own.isTemplate {
-            do throws(SystemError) { pluggedDevices = try TemplateBoot.awaitRestore() } catch {
+            do throws(SystemError) {
+                if KernelArguments.own.keepsDevices {
+                    try TemplateBoot.awaitRestoreKeepingDevices()
+                } else {
+                    pluggedDevices = try TemplateBoot.awaitRestore()
+                }
+            } catch {
                 agentLog("\(error)")
                 boot.problem = CoveyError(
                     .failure, "the guest could not leave its boot template: \(error)", remedy: "start it with --cold")
@@ -63,6 +73,7 @@ package struct MachineBoot {
     /// The channel to the host: the virtio-serial port named `covey.0`; where there is none, but a vsock device, a socket
     /// that listens on ``HybridVsock/agentPort``.
     package static func openChannel() throws(SystemError) -> FileDescriptor {
+        if let listener = earlyListener.withLock({ $0.take() }) { return FileDescriptor(owning: listener) }
         let vsock = "vsock"
         let path = try awaitThing("virtio-serial port covey.0 or vsock device") {
             for port in (try? listFolder("/sys/class/virtio-ports")) ?? [] {
@@ -76,6 +87,20 @@ package struct MachineBoot {
             return FileDescriptor(owning: try check("listen", "vsock port \(port)") { covey_listen_vsock(port) })
         }
         return try openFile(path, [.readWrite, .nonBlocking])
+    }
+
+    /// Opens the vsock listener ahead of ``openChannel()``.
+    static func listenEarly() throws(SystemError) {
+        let listener = try check("listen", "vsock") { covey_listen_vsock(HybridVsock.agentPort) }
+        earlyListener.withLock { $0 = listener }
+    }
+
+    /// Undoes the `loglevel=3` that the kernel has booted with.
+    private static func showKernelErrors() throws(SystemError) {
+        let path = "/proc/sys/kernel/printk"
+        guard try readFile(path).first == UInt8(ascii: "3") else { return }
+        let file = try openFile(path, .writeOnly)
+        try writeAll(file.raw, Array("4".utf8))
     }
 
     /// Connects the standard streams to the console.

@@ -188,7 +188,8 @@ package final class MachineInit: MachineDuties {
     /// Has the kernel tell what is free where the host can take it. Looks again, since a driver that is being loaded or
     /// unbound just now changes that afterwards.
     private func tellFreeMemory(looks: Int = 3) {
-        FreeMemory.tell(!sharesMemory)
+        // Firecracker takes pages back from a shared template too, and cannot reset a balloon that was unbound.
+        FreeMemory.tell(!sharesMemory || KernelArguments.own.endsByReset)
         guard looks > 1 else { return }
         loop.after(.seconds(3)) { [weak self] in self?.tellFreeMemory(looks: looks - 1) }
     }

@@ -3,12 +3,17 @@ internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveySystem
 internal import Glibc
+internal import Synchronization
 
 /// The guest's part of ``BootTemplateProtocol``.
 enum TemplateBoot {
     /// Releasing a device here, rather than at its own driver, makes the next probe reset it and read all of it again.
     private static let transport = "/sys/bus/platform/drivers/virtio-mmio"
     private static let bus = "/sys/bus/virtio"
+    private static let restored = Mutex<KernelArguments?>(nil)
+
+    /// The kernel's arguments, with this VM's disks instead of the template's.
+    static var arguments: KernelArguments { restored.withLock { $0 } ?? .own }
 
     /// Returns in a VM that was restored from the template, once it has its own entropy, clock, disks and interfaces.
     /// The result is for ``bindPluggedDevices(_:)``.
@@ -18,6 +23,49 @@ enum TemplateBoot {
         for device in devices + balloons { try write(device, to: "\(transport)/unbind") }
         // Disks are named in the order of their probes, and hot-plugged ones appear at any time.
         try write("0", to: "\(bus)/drivers_autoprobe")
+        let resume = try awaitResume()
+        // The VMM would log an error for each page range that is reported in a shared template.
+        for device in devices + (resume.sharesMemory ? [] : balloons) {
+            try write(device, to: "\(transport)/bind")
+            _ = probe(below: "\(transport)/\(device)")
+        }
+        return resume.pluggedDevices
+    }
+
+    /// Like ``awaitRestore()``, where a device cannot be reset: the host replaces the empty disks below their driver.
+    static func awaitRestoreKeepingDevices() throws(SystemError) {
+        var own = KernelArguments.own
+        let names = try listFolder("/sys/block").filter { own.serial(of: $0) != nil }
+        clearFreedPages()
+        own.disks = try awaitResume().disks
+        restored.withLock { [own] in $0 = own }
+        // From here on the host's connection waits for the agent, instead of being refused and repeated.
+        try MachineBoot.listenEarly()
+        for (index, name) in names.enumerated() {
+            let disk = try openFile("/dev/\(name)", .readOnly)
+            _ = try MachineBoot.awaitThing("the size of \(name)") {
+                var size: UInt64 = 0
+                return covey_block_size(disk.raw, &size) == 0 && size > 0 ? name : nil
+            }
+            // The root and tools disks have no partitions.
+            if index >= 2 { _ = covey_scan_partitions(disk.raw) }
+        }
+    }
+
+    /// The boot has freed pages that still hold data, which the template and each fork would keep. The kernel hands those
+    /// out first, and clears them for that.
+    private static func clearFreedPages() {
+        let size = min(64 << 20, sysconf(Int32(_SC_AVPHYS_PAGES)) * 4096 * 3 / 4)
+        guard let memory = mmap(nil, size, PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0), memory != MAP_FAILED else {
+            return
+        }
+        madvise(memory, size, MADV_NOHUGEPAGE)
+        mlock(memory, size)
+        munmap(memory, size)
+    }
+
+    /// Waits for the host's line, and takes its entropy and time.
+    private static func awaitResume() throws(SystemError) -> BootTemplateProtocol.Resume {
         guard let resume = BootTemplateProtocol.Resume(line: try readLine()) else {
             throw SystemError("read", "the host's seed", errno: EPROTO)
         }
@@ -27,12 +75,7 @@ enum TemplateBoot {
             try check("reseed") { covey_reseed(part, part.count) }
         }
         try check("clock_settime") { covey_set_clock(resume.clock.milliseconds) }
-        // The VMM would log an error for each page range that is reported in a shared template.
-        for device in devices + (resume.sharesMemory ? [] : balloons) {
-            try write(device, to: "\(transport)/bind")
-            _ = probe(below: "\(transport)/\(device)")
-        }
-        return resume.pluggedDevices
+        return resume
     }
 
     /// Binds the PCI devices in the order of their slots, so that disks get the same names as at a boot.
@@ -97,7 +140,7 @@ enum TemplateBoot {
         silent.c_lflag &= ~tcflag_t(ECHO)
         try check("tcsetattr") { tcsetattr(STDIN_FILENO, TCSANOW, &silent) }
         agentLog(BootTemplateProtocol.ready)
-        let line = try readSome(STDIN_FILENO, limit: 256) ?? []
+        let line = try readSome(STDIN_FILENO, limit: 1024) ?? []
         try check("tcsetattr") { tcsetattr(STDIN_FILENO, TCSANOW, &usual) }
         return line
     }

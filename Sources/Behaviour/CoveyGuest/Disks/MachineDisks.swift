@@ -101,7 +101,7 @@ enum MachineDisks {
 
     /// The serial of a disk by the kernel's name; nil where it has none.
     static func serial(of disk: String) -> String? {
-        KernelArguments.own.serial(of: disk) ?? (try? readText("/sys/block/\(disk)/serial"))?.trimmed
+        TemplateBoot.arguments.serial(of: disk) ?? (try? readText("/sys/block/\(disk)/serial"))?.trimmed
     }
 
     /// Disks that are mounted somewhere but at the root, in the order in which they were.

@@ -17,6 +17,24 @@ struct Drivers: Sendable {
             remedy: "list the drivers: covey doctor")
     }
 
+    /// A spec with the driver for its next boot on this node, if the node is to choose.
+    func selecting(for spec: MachineSpec, kernel: StoredKernel) async -> MachineSpec {
+        guard spec.driverSelection?.automatic == true else { return spec }
+        var obstacle: String?
+        let facts = await all.first { $0.name == .firecracker }?.fingerprint()
+        if facts?.available != true {
+            // The rest is the remedy, which the doctor shows.
+            obstacle = facts?.reason.map { String($0.prefix { $0 != ";" }) } ?? "the node has no Firecracker"
+        } else if spec.accel == .auto, node.settings.accelerator == .tcg {
+            obstacle = "the node's machine.accel is tcg"
+        } else if kernel.boots?.contains(DriverName.firecracker.rawValue) != true {
+            obstacle = "the kernel is not known to have the vsock driver that Firecracker needs"
+        }
+        var selected = spec
+        selected.selectDriver(hostObstacle: obstacle)
+        return selected
+    }
+
     func accelerator(for machine: VirtualMachine, on driver: any VMMDriver) async throws -> Accelerator {
         try await driver.accelerator(machine.spec.accel == .auto ? node.settings.accelerator : machine.spec.accel)
     }

@@ -14,6 +14,7 @@ final class NodeServices: Sendable {
     let networks: NetworkController
     let volumeDisks: VolumeDisks
     let layers: DiskLayers
+    let rootDisks: RootDiskProvider
     let templates: Templates
     let bootTemplates: BootTemplates
     let defaultTemplates: DefaultTemplates
@@ -61,6 +62,7 @@ final class NodeServices: Sendable {
             node, records: repositories.snapshots, disks: host.disks, layers: layers, memories: memories,
             volumes: SnapshotVolumes(node: node, repositories: repositories, library: host.volumes, gate: volumeGate))
         cloner = DiskCloner(node: node, machines: machines, loans: loans, disks: host.disks, images: host.images)
+        rootDisks = RootDiskProvider(node: node, disks: host.disks, images: host.images, layers: layers)
         diskCopies = DiskCopies(
             node, machines: machines,
             idle: IdleDisks(
@@ -79,7 +81,7 @@ final class NodeServices: Sendable {
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,
-                disks: host.disks, drivers: drivers, guests: host.guests, supervisor: host.supervisor),
+                disks: rootDisks, drivers: drivers, guests: host.guests, supervisor: host.supervisor),
             logger: node.logger)
     }
 }

@@ -50,6 +50,7 @@ struct BootTemplateBuilder: Sendable {
             try makeFolder(parentFolder(path))
             try requireRoom(forCopyOf: [plan.kernel], in: parentFolder(path), "a boot template")
             try makeFolder(plan.runFolder)
+            if key.keepsDevices { _ = try openFile(BootTemplateKey.emptyDisk(on: node), [.writeOnly, .create]) }
         }
         let vmm = try await driver.launch(plan)
         undo.add { try await withDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(vmm.handle) } }
@@ -60,7 +61,7 @@ struct BootTemplateBuilder: Sendable {
         let file = try await node.pool.run { SharedDescriptor(try openFile(path, [.readWrite, .create, .exclusive])) }
         try await saving.save(to: file, within: .seconds(120))
         let version = try await node.pool.run { try FileVersion(path) }
-        guard version.size <= Self.largest.bytes else {
+        guard try await node.pool.run({ try FileFacts(path).allocated }) <= Self.largest.bytes else {
             throw CoveyError(.exhausted, "the booted kernel takes more than \(Self.largest)")
         }
         let template = BootTemplate(

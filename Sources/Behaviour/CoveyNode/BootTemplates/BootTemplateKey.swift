@@ -18,21 +18,29 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     private let hasBalloon, isNested: Bool
     private let kernel, initramfs, tools: String
     private let kernelArguments: [String]
+    /// Which disks are read-only, if the guest keeps its devices.
+    private let keptDisks: [Bool]?
     /// Templates are not synced to disk, so none may outlive the host's boot.
     private let bootID: String
     private let files: [FileVersion]
 
     /// Nil for a VM with more shares than hot-plug slots. Disks in hot-plug slots do not count. Blocks.
-    init?(_ plan: LaunchPlan, of tenant: String, driver: DriverName, on node: NodeContext) throws {
+    init?(_ plan: LaunchPlan, of tenant: String, driver: any BootTemplateVMMDriver, on node: NodeContext) throws {
         guard plan.shares.count <= plan.slots, let tools = plan.disks.first(where: \.readOnly)?.path else { return nil }
-        (self.tenant, self.driver, accelerator, bootID) = (tenant, driver, plan.accelerator, node.bootID)
+        (self.tenant, self.driver, accelerator, bootID) = (tenant, driver.name, plan.accelerator, node.bootID)
         (cpus, interfaces, slots, shares) = (plan.cpus, plan.interfaces.count, plan.slots, plan.shares.count)
         disks = plan.disks.count { $0.slot == nil }
         (memory, memoryPadding) = (plan.memory, plan.memoryPadding)
         (hasBalloon, isNested) = (plan.givesMemoryBack, plan.nestedVirtualization)
         (kernel, initramfs, self.tools, kernelArguments) = (plan.kernel, plan.initramfs, tools, plan.kernelArguments)
+        keptDisks = driver.resetsDevices ? nil : plan.disks.map(\.readOnly)
         files = try Self.versions(plan.kernel, plan.initramfs)
     }
+
+    var keepsDevices: Bool { keptDisks != nil }
+
+    /// The empty file that stands for the disks of a guest that keeps its devices.
+    static func emptyDisk(on node: NodeContext) -> String { "\(node.layout.runFolder(builder, 0))/empty" }
 
     /// Whether a VM can still have this key. Blocks.
     func isCurrent(on node: NodeContext) -> Bool {
@@ -42,12 +50,15 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     /// How the template's guest is launched.
     func plan(on node: NodeContext) -> LaunchPlan {
         let directory = node.layout.runFolder(Self.builder, 0)
+        let argument = keepsDevices ? BootTemplateProtocol.keepingKernelArgument : BootTemplateProtocol.kernelArgument
+        let placeholders = (keptDisks ?? Array(repeating: true, count: disks)).map {
+            DiskPlan(
+                path: keepsDevices ? Self.emptyDisk(on: node) : tools, format: .raw, readOnly: $0, serial: "unused")
+        }
         var plan = LaunchPlan(
             machine: Self.builder, name: "boot-template", instance: node.instance, runGeneration: 0,
             accelerator: accelerator, cpus: cpus, memory: memory, kernel: kernel, initramfs: initramfs,
-            kernelArguments: kernelArguments + [BootTemplateProtocol.kernelArgument],
-            disks: Array(
-                repeating: DiskPlan(path: tools, format: .raw, readOnly: true, serial: "unused"), count: disks),
+            kernelArguments: kernelArguments + [argument], disks: placeholders,
             interfaces: Array(repeating: .unplugged, count: interfaces), runFolder: directory,
             memoryFile: node.layout.memoryFile(Self.builder, 0), consoleLog: "\(directory)/console.log",
             user: node.instance.bootTemplateUser, slots: slots)

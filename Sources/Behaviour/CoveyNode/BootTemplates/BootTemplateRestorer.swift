@@ -42,6 +42,7 @@ final class BootTemplateRestorer: Sendable {
         let memory = try await sharedMemory(of: template, for: plan)
         var restoring = plan
         restoring.state = SavedState(path: memory == nil ? saved.state : saved.devices, template: memory)
+        restoring.state?.replacesDisks = true
         restoring.disks.removeAll { $0.slot != nil }
         restoring.shareSlots = plan.shares.count
         let vmm = try await driver.launch(restoring)
@@ -53,12 +54,13 @@ final class BootTemplateRestorer: Sendable {
                 guard let slot = disk.slot, let vmm = vmm as? any PluggingVMM else { continue }
                 try await vmm.plug(disk, into: slot, limit: disk.readOnly ? nil : plan.diskLimit)
             }
-            let resume = BootTemplateProtocol.Resume(
+            var resume = BootTemplateProtocol.Resume(
                 clock: node.clock.now(), seed: node.makeSeed(),
                 pluggedDevices: plan.disks.count - restoring.disks.count + plan.shares.count,
                 sharesMemory: memory != nil)
+            if template.key.keepsDevices { resume.disks = plan.disks.map(\.serial) }
             // The pipe keeps the line until the guest runs, also if this daemon dies first.
-            try await node.pool.run {
+            try await node.pool.run { [resume] in
                 let pipe = try openFile(input, [.writeOnly, .nonBlocking, .noFollow])
                 try writeAll(pipe.raw, resume.line)
             }

@@ -125,8 +125,8 @@ final class BootTemplates: Sendable {
 
     /// Nil if the VM cannot use a template.
     private func key(_ plan: LaunchPlan, of tenant: String, on driver: any VMMDriver) async -> BootTemplateKey? {
-        guard node.settings.bootTemplates > 0, driver is any BootTemplateVMMDriver else { return nil }
-        return try? await node.pool.run { [node] in try BootTemplateKey(plan, of: tenant, driver: driver.name, on: node)
+        guard node.settings.bootTemplates > 0, let driver = driver as? any BootTemplateVMMDriver else { return nil }
+        return try? await node.pool.run { [node] in try BootTemplateKey(plan, of: tenant, driver: driver, on: node)
         }
     }
 

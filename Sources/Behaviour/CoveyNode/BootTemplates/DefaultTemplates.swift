@@ -23,8 +23,9 @@ struct DefaultTemplates: Sendable {
     }
 
     private func prepare(_ spec: MachineSpec, _ record: Kernel) async throws {
-        let (driver, tenant) = (try drivers.named(nil), record.metadata.tenant)
+        let tenant = record.metadata.tenant
         let kernel = try await kernels.kernel(record.metadata.id)
+        let driver = try drivers.named(await drivers.selecting(for: spec, kernel: kernel).driver)
         let metadata = Metadata(id: BootTemplateKey.builder, name: "", tenant: tenant, createdAt: node.clock.now())
         var machine = VirtualMachine(metadata: metadata, spec: spec, status: MachineStatus())
         machine.status.shape = MachineShape(spec, slots: driver.slots(with: kernel))

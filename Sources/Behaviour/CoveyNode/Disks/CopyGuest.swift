@@ -29,6 +29,7 @@ struct CopyGuestLauncher: Sendable {
     private let gate: VolumeGate
     private let loans: DiskLoans
     private let disks: any MachineDiskStore
+    private let rootDisks: RootDiskProvider
     private let drivers: Drivers
     private let guests: any GuestConnector
     private let supervisor: any ProcessSupervisor
@@ -36,7 +37,7 @@ struct CopyGuestLauncher: Sendable {
 
     init(
         _ node: NodeContext, machines: NodeMachines, artifacts: LocalArtifacts, volumes: VolumeDisks, gate: VolumeGate,
-        loans: DiskLoans, disks: any MachineDiskStore, drivers: Drivers, guests: any GuestConnector,
+        loans: DiskLoans, disks: RootDiskProvider, drivers: Drivers, guests: any GuestConnector,
         supervisor: any ProcessSupervisor
     ) {
         self.node = node
@@ -45,7 +46,8 @@ struct CopyGuestLauncher: Sendable {
         self.volumes = volumes
         self.gate = gate
         self.loans = loans
-        self.disks = disks
+        self.disks = disks.disks
+        rootDisks = disks
         self.drivers = drivers
         self.guests = guests
         self.supervisor = supervisor
@@ -89,7 +91,7 @@ struct CopyGuestLauncher: Sendable {
         }
         try await removeVMM(of: id)
         undo.add { try await disks.release(at: node.layout.disk(id)) }
-        let driver = try drivers.named(machine.spec.driver)
+        let driver = try drivers.named(await drivers.selecting(for: machine.spec, kernel: artifacts.kernel).driver)
         let (plans, mounts) = try await provision(machine, artifacts, driver.name)
         let folder = node.layout.runFolder(id, generation)
         let plan = LaunchPlan(
@@ -148,8 +150,8 @@ struct CopyGuestLauncher: Sendable {
         let id = machine.metadata.id
         try await node.pool.run { try makeFolder(node.layout.folder(id)) }
         try await disks.checkNotLost(of: machine, at: node.layout.disk(id), over: artifacts.image)
-        let root = try await disks.provision(
-            at: node.layout.disk(id), over: artifacts.image, size: machine.spec.disk, for: driver)
+        let root = try await rootDisks.provide(
+            for: machine, over: artifacts.image, size: machine.spec.disk, driver: driver)
         var plans = DiskPlan.system(root: root, tools: artifacts.kernel.tools)
         if let scratch = try await volumes.scratchDisk(of: machine) { plans.append(scratch) }
         var attached: [VolumeID] = []

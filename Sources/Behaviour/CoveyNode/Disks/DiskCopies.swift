@@ -24,7 +24,8 @@ struct CopiedDisks: Sendable {
     var volumes: [VolumeID: String]
 }
 
-/// Copies the disks of a VM as they are at one instant. A running guest is flushed, and is not paused.
+/// Copies the disks of a VM as they are at one instant. A running guest is flushed, and is paused only if its VMM
+/// cannot copy.
 ///
 /// A VMM cannot save, migrate or change its disks while it copies. A copy is marked before it reads the VM's spec, and the
 /// worker looks for the mark after it has read the spec, so one of them waits for the other.
@@ -147,7 +148,7 @@ final class DiskCopies: Sendable {
             !run.state.isSaving, !run.state.isGoingDown
         else { return nil }
         let name = machine.metadata.name
-        guard let vmm = run.vmm as? any BackupVMM else {
+        guard run.vmm is any BackupVMM || run.vmm is any HoldingVMM else {
             throw CoveyError(
                 .unsupported, "the \(run.vmm.handle.driver.rawValue) driver cannot copy the disks of a running VM",
                 remedy: "stop it first: covey vm stop \(name)", resource: ResourceReference("vm", name))
@@ -165,7 +166,7 @@ final class DiskCopies: Sendable {
         guard try await idle.copy(others, progress: { _, _ in }) else { return nil }
         if !run.state.isPaused { await flush(run, of: name) }
         copies.takenAt = node.clock.now()
-        do { if !disks.isEmpty { try await vmm.copy(disks, progress: progress) } } catch let error
+        do { if !disks.isEmpty { try await copy(disks, of: machine, in: run.vmm, progress) } } catch let error
             where !Task.isCancelled
         {
             if try await node.pool.run({ try freeSpace(in: directory) }) < .mebibytes(64) {
@@ -176,6 +177,16 @@ final class DiskCopies: Sendable {
                 resource: ResourceReference("vm", name), cause: error)
         }
         return copies
+    }
+
+    private func copy(
+        _ disks: [DiskCopy], of machine: VirtualMachine, in vmm: any RunningVMM, _ progress: @escaping Progress
+    ) async throws {
+        if let vmm = vmm as? any BackupVMM {
+            try await vmm.copy(disks, progress: progress)
+        } else if let vmm = vmm as? any HoldingVMM {
+            try await HeldDisks(idle: idle).copy(disks, of: machine, in: vmm, progress: progress)
+        }
     }
 
     /// A guest that does not respond is copied as it is, like after a power cut, which keeps all that it has synced.
@@ -191,6 +202,8 @@ final class DiskCopies: Sendable {
     }
 
     private func remove(_ directory: String) async throws {
+        // The copy of a held guest's root disk may have a device.
+        try await idle.disks.release(at: "\(directory)/root")
         try await node.pool.run { @Sendable () throws in try removeTree(directory) }
     }
 }

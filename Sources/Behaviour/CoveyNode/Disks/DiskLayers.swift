@@ -14,6 +14,7 @@ final class DiskLayers: Sendable {
     /// Nil if this node's root disks cannot have layers.
     let disks: (any LayeringDiskStore)?
     private let node: NodeContext
+    private let store: any MachineDiskStore
     private let images: any ImageLibrary
     private let chainLock = Turns<Int>()
     private let mergeLock = Turns<Int>()
@@ -21,6 +22,7 @@ final class DiskLayers: Sendable {
     init(_ node: NodeContext, disks: any MachineDiskStore, images: any ImageLibrary) {
         self.node = node
         self.disks = disks as? any LayeringDiskStore
+        store = disks
         self.images = images
     }
 
@@ -29,11 +31,14 @@ final class DiskLayers: Sendable {
         try await chainLock.run(0, body)
     }
 
-    /// Turns a VM's disk into a layer below itself and the disk at `path`. Idempotent within one run.
+    /// Turns a VM's disk into a layer below itself and the disk at `path`, or else copies it. Idempotent within one run.
     func freeze(_ machine: VirtualMachine, for template: TemplateID, sharingWith path: String) async throws {
         guard let base = machine.spec.imageID, let disks else { return }
         let image = try await images.image(base)
         let disk = node.layout.disk(machine.metadata.id)
+        guard try await disks.canLayer(at: disk, for: machine.status.driver ?? .qemu) else {
+            return try await disks.share(disk, with: path, over: image)
+        }
         let layer = node.layout.layer(template, run: machine.status.runGeneration)
         try await withChainsLocked {
             if try await !disks.layers(at: disk).contains(layer) {
@@ -71,15 +76,19 @@ final class DiskLayers: Sendable {
         }
     }
 
-    /// Creates a VM's disk on the layers of a snapshot or template.
+    /// Creates a VM's disk from that of a snapshot or template.
     func share(_ template: TemplateID, with id: MachineID, over image: StoredImage) async throws {
-        guard let disks else { return }
         let layout = node.layout
-        try await withChainsLocked {
-            let isSnapshot = try await !disks.layers(at: layout.snapshotDisk(template)).isEmpty
-            let source = isSnapshot ? layout.snapshotDisk(template) : layout.templateDisk(template)
-            try await disks.share(source, with: layout.disk(id), over: image)
-        }
+        let isSnapshot = try await store.capacity(at: layout.snapshotDisk(template), over: image) != nil
+        let source = isSnapshot ? layout.snapshotDisk(template) : layout.templateDisk(template)
+        try await share(source, with: layout.disk(id), over: image)
+    }
+
+    /// Creates a disk on the layers of another, or as a copy, which other VMs need not wait for.
+    func share(_ source: String, with path: String, over image: StoredImage) async throws {
+        guard let disks else { return }
+        if try await disks.layers(at: source).isEmpty { return try await disks.share(source, with: path, over: image) }
+        try await withChainsLocked { try await disks.share(source, with: path, over: image) }
     }
 
     /// Rebases a VM's disk onto merged layers. Returns the number of its layers.

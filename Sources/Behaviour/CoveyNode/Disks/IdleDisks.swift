@@ -30,7 +30,7 @@ struct IdleDisks: Sendable {
             let copies = CopiedDisks(of: machine, selection, in: directory, at: node.clock.now())
             try await requireRoom(for: copies, in: directory)
             guard try await copy(copies.volumes, heldBack: id, progress: progress) else { return nil }
-            if let path = copies.root { try await flattenRoot(of: machine, to: path) }
+            if let path = copies.root { try await flatten(node.layout.disk(id), of: machine, to: path) }
             // A deletion that began meanwhile may have taken files away.
             try await machines.get(id).checkBackup()
             return copies
@@ -96,9 +96,9 @@ struct IdleDisks: Sendable {
         }
     }
 
-    private func flattenRoot(of machine: VirtualMachine, to target: String) async throws {
+    /// Writes a VM's root disk, or a copy of it, as a raw file.
+    func flatten(_ path: String, of machine: VirtualMachine, to target: String) async throws {
         let image = try await image(of: machine)
-        let path = node.layout.disk(machine.metadata.id)
         try await disks.checkNotLost(of: machine, at: path, over: image)
         let disk = try await disks.create(at: path, over: image, size: nil)
         try await UndoList.undoingOnFailure { undo in
@@ -108,7 +108,7 @@ struct IdleDisks: Sendable {
         try await disks.release(at: path)
     }
 
-    private func image(of machine: VirtualMachine) async throws -> StoredImage {
+    func image(of machine: VirtualMachine) async throws -> StoredImage {
         guard let id = machine.spec.imageID else { throw CoveyError(.internalError, "the VM has no image id") }
         return try await images.image(id)
     }

@@ -47,6 +47,7 @@ extension MachineWorker {
                 vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images),
                 copies: services.diskCopies),
             HealthHook(vm),
+            HaltHook(vm: vm, supervisor: host.supervisor),
             clone,
             fork,
             merge,
@@ -63,7 +64,7 @@ extension MachineWorker {
             EscalationHook(vm: vm, peers: host.peers),
             templateStart,
             ClusterPortHook(vm: vm),
-            DiskCopyHook(copies: services.diskCopies),
+            DiskCopyHook(vm: vm, copies: services.diskCopies),
         ]
         let departure = Departure(
             vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
@@ -82,7 +83,7 @@ extension MachineWorker {
             operations: operations, templateStart: templateStart,
             preparation: StartPreparation(
                 vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
-                copyGuests: services.copyGuests.launcher, drivers: drivers, disks: host.disks, layers: layers,
+                copyGuests: services.copyGuests.launcher, drivers: drivers, disks: services.rootDisks, layers: layers,
                 merge: merge, restored: RestoredVolumes(vm: vm, snapshots: files), revert: revert,
                 hostKeys: services.hostKeys, checkHost: host.preflight))
         let deletion = Deletion(

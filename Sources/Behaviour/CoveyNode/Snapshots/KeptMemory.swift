@@ -7,6 +7,8 @@ internal import Glibc
 /// The folder that holds a run's memory while the machine does not run: the state, the tools disk that the guest has
 /// mounted, and the record of what the run was begun with.
 struct KeptMemory: Sendable {
+    private static let sparsePrefix = "pages-xxh64:"
+
     /// The folder; it is there as a whole or not at all.
     let folder: String
     /// Whether it outlives its host.
@@ -45,14 +47,20 @@ struct KeptMemory: Sendable {
             if isDurable { try check("fsync", "\(staging)/state") { fsync(file.raw) } }
             // A disk may take longer than anybody waits for it.
             try cancellation.check()
-            (run.size, run.digest) = try Self.digest(of: "\(staging)/state", cancellation)
+            (run.size, run.digest) = try Self.digest(of: "\(staging)/state", isSparse: run.isSparse, cancellation)
         } else {
             run.size = try FileFacts(descriptor: file.raw).size
         }
         try Self.share(run.tools, as: "\(staging)/tools")
         try cancellation.check()
         try publish(run)
-        return ByteCount(run.size ?? 0)
+        return try diskSpace()
+    }
+
+    /// What the state takes on disk. Blocks.
+    func diskSpace() throws -> ByteCount {
+        let facts = try FileFacts(state)
+        return ByteCount(min(facts.size, facts.allocated))
     }
 
     /// Puts state and tools disk of ``stage()`` in their place, with what the run was begun with. Blocks.
@@ -75,7 +83,7 @@ struct KeptMemory: Sendable {
         let file = try openFile(state, .readOnly)
         try check("fsync", state) { fsync(file.raw) }
         try cancellation.check()
-        (run.size, run.digest) = try Self.digest(of: state, cancellation)
+        (run.size, run.digest) = try Self.digest(of: state, isSparse: run.isSparse, cancellation)
         run.boot = nil
         try run.write(to: record)
     }
@@ -118,7 +126,8 @@ struct KeptMemory: Sendable {
             guard written == boot else { throw Self.lost }
             isWhole = try FileFacts(state).size == run.size
         } else {
-            isWhole = try Self.digest(of: state, cancellation) == (run.size ?? -1, run.digest ?? "")
+            let isSparse = run.digest?.hasPrefix(Self.sparsePrefix) == true
+            isWhole = try Self.digest(of: state, isSparse: isSparse, cancellation) == (run.size ?? -1, run.digest ?? "")
         }
         guard isWhole else { throw CoveyError(.corrupt, "\(state) is truncated or modified") }
         return run
@@ -151,8 +160,13 @@ struct KeptMemory: Sendable {
         try check("fsync", other) { fsync(copy.raw) }
     }
 
-    private static func digest(of path: String, _ cancellation: Cancellation) throws -> (Int64, String) {
+    private static func digest(of path: String, isSparse: Bool, _ cancellation: Cancellation) throws -> (Int64, String)
+    {
         let file = try openFile(path, .readOnly)
+        if isSparse {
+            let sum = try SparseFile.checksum(of: file.raw, cancellation)
+            return (try FileFacts(descriptor: file.raw).size, sparsePrefix + String(sum, radix: 16))
+        }
         var (hash, size) = (SHA256(), Int64(0))
         while let bytes = try readSome(file.raw, limit: 1 << 20), !bytes.isEmpty {
             try cancellation.check()

@@ -46,16 +46,20 @@ final class SnapshotFiles: Sendable {
             try await layers.freeze(machine, for: template, sharingWith: layout.snapshotDisk(template))
         }
         try node.faults.reach("snapshot.disk")
+        let isLayered = try await layers.disks?.layers(at: layout.snapshotDisk(template)).isEmpty == false
         let (record, written) = try await node.pool.run {
             let record = try memory?.share(with: target)
             let layer = layout.layer(template, run: machine.status.runGeneration)
-            return (record, try measure(layout.layers, prefix: layer.dropFirst(layout.layers.count + 1) + "."))
+            let frozen = try measure(layout.layers, prefix: layer.dropFirst(layout.layers.count + 1) + ".")
+            // A disk without layers has been copied.
+            return (record, isLayered ? frozen : try measure(layout.snapshots, prefix: "\(template).root."))
         }
+        let size = record == nil ? nil : try await node.pool.run { try target.diskSpace() }
         try node.faults.reach("snapshot.memory")
         try await writer.snapshots.updateStatus(template.snapshot) { status in
             status.state = .building
             status.takenAt = at
-            status.memory = record?.size.map { ByteCount($0) }
+            status.memory = size
             status.disk = written
             status.driver = record?.driver
             status.vmmVersion = record?.vmmVersion
@@ -71,7 +75,7 @@ final class SnapshotFiles: Sendable {
             try await snapshot(template)?.status.state == .pending
         else { return }
         let needed = try await node.pool.run { [directory = node.layout.folder(machine.metadata.id)] in
-            try measure(directory, prefix: "root").bytes + (try memory?.readRecord().size ?? 0)
+            try measure(directory, prefix: "root").bytes + (try memory?.diskSpace().bytes ?? 0)
         }
         try allowance.check(needed, for: "the snapshot")
     }

@@ -95,9 +95,7 @@ package struct SnapshotTransfer: Sendable {
             _ = try memory.share(with: place)
         }
         try await snapshots.volumes.link(snapshot, into: place.folder)
-        try await layers.withChainsLocked {
-            try await disks.share(node.layout.snapshotDisk(template), with: node.layout.templateDisk(copy), over: image)
-        }
+        try await layers.share(node.layout.snapshotDisk(template), with: node.layout.templateDisk(copy), over: image)
         let disk = try await disks.create(at: node.layout.templateDisk(copy), over: image, size: nil)
         let whole = "\(place.folder)/\(SnapshotArchive.disk)"
         try await images.flatten(disk, over: image, to: whole, vm: machine)
@@ -179,7 +177,7 @@ package struct SnapshotTransfer: Sendable {
             }
             let adopted = try run.adopted(content, volumes, state: try FileFacts("\(folder)/state").size)
             // Machines that begin with memory have the size that it is of, whatever they are to be.
-            if let excess = settings.excess(of: adopted.spec) {
+            if let excess = settings.excess(of: adopted.spec) ?? adopted.unpermittedDriver {
                 try kept.remove()
                 return (nil, excess)
             }
@@ -192,11 +190,12 @@ package struct SnapshotTransfer: Sendable {
                 obstacle = error
             }
         }
+        let memory = record == nil ? nil : try await node.pool.run { try kept.diskSpace() }
         let ready = try await repositories.snapshots.updateStatus(snapshot.metadata.id) { status in
             status.state = .ready
             status.disk = ByteCount(written)
             status.volumes = volumes
-            status.memory = record?.size.map { ByteCount($0) }
+            status.memory = memory
             status.driver = record?.driver
             status.vmmVersion = record?.vmmVersion
             status.accelerator = record?.accelerator
@@ -226,6 +225,13 @@ extension NodeSettings {
 }
 
 extension RunRecord {
+    /// The permission for a driver follows the spec, and restored memory runs on the driver that saved it.
+    fileprivate var unpermittedDriver: CoveyError? {
+        guard driver != .qemu, driver != spec.driver else { return nil }
+        return CoveyError(
+            .unsupported, "the memory is of another driver than the snapshot's VM; only the disk was imported")
+    }
+
     /// The record of a run that somebody else vouches for, for machines that are to be `content`: it gives them nothing more.
     /// Errors: ``ErrorCode/corrupt`` where it had volumes that they have not, or a size that no machine has.
     ///

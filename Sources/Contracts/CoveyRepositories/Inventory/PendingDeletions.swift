@@ -62,7 +62,7 @@ struct PendingDeletions {
 extension VirtualMachine {
     /// Returns what has changed, for people.
     fileprivate mutating func callOffDeletion(at now: Timestamp) -> [String] {
-        let canSuspend = status.driver ?? spec.driver ?? .qemu == .qemu && spec.shares.isEmpty
+        let canSuspend = status.driver ?? spec.driver != .cloudHypervisor && spec.shares.isEmpty
         let action: ExpiryAction = canSuspend ? .suspend : .stop
         var changes: [String] = []
         if spec.pool != nil {

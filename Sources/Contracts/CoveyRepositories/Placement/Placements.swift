@@ -42,6 +42,7 @@ package struct Placements: Sendable {
         demand.boundTo = machine.status.node
         guard demand.boundTo == nil else { return demand }
         (demand.requirements.driver, demand.requirements.accel) = (spec.driver, spec.accel)
+        demand.requirements.acceptsFirecracker = spec.awaitsDriver && spec.obstacleToFirecracker == nil
         (demand.requirements.cpus, demand.requirements.memory) = (spec.cpus, spec.memory)
         demand.requirements.needsNetwork = !spec.networks.isEmpty
         if let id = spec.imageID {

@@ -12,6 +12,8 @@ struct MachineExplanation: Encodable {
     /// Why it is in this phase.
     let reason: String
     let wanted: WantedState
+    /// The driver and the reason for it; nil if the creator named it, or it is QEMU by default.
+    let driver: String?
     /// What readiness waits for; nil where it is ready or does not run.
     let readyWhen: String?
     /// Those that are not as wished.
@@ -45,6 +47,7 @@ struct MachineExplanation: Encodable {
         let awaited = machine.awaited(images, kernels)
         reason = awaited.map { "the node is waiting for \($0) to be ready" } ?? machine.reason
         wanted = spec.wanted
+        driver = spec.explainedDriver
         readyWhen = status.phase == .running && !machine.isReady && !status.isStalled ? spec.readyWhen : nil
         conditions = status.conditions.filter { $0.state != .yes || !MachineExplanation.wished.contains($0.type) }
         operation = operations.last { $0.spec.targetID == id && !$0.status.state.isFinal }
@@ -59,6 +62,7 @@ struct MachineExplanation: Encodable {
     /// For people: a line for each fact that there is.
     var text: String {
         var lines = ["\(name) is \(phase.rawValue): \(reason)", "desired: \(wanted.rawValue)"]
+        if let driver { lines.append("driver: \(driver)") }
         if let readyWhen { lines.append("ready when: \(readyWhen)") }
         for condition in conditions {
             lines.append("\(condition.type) is \(condition.state.rawValue): \(condition.reason): \(condition.message)")
@@ -151,6 +155,12 @@ extension VirtualMachine {
 }
 
 extension MachineSpec {
+    fileprivate var explainedDriver: String? {
+        guard let driverSelection else { return nil }
+        guard let driver else { return "auto; the node chooses at the next start" }
+        return "\(driver.rawValue), because \(driverSelection.reason ?? "the setting machine.driver named it")"
+    }
+
     /// What is to have come about before the machine counts as ready.
     fileprivate var readyWhen: String {
         switch ready {

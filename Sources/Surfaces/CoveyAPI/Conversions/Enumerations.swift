@@ -54,6 +54,10 @@ extension ArtifactState: WireEnumeration {
     }
 }
 
+extension DriverChoice: WireEnumeration {
+    package var wire: Covey_V1_Driver { name?.wire ?? .auto }
+}
+
 extension DriverName: WireEnumeration {
     package var wire: Covey_V1_Driver {
         switch self {

@@ -25,6 +25,11 @@ extension Covey_V1_MachineSpec {
         if let limit = model.networkLimit { networkLimit = Covey_V1_TrafficLimit(limit) }
         if let limit = model.diskLimit { diskLimit = Covey_V1_TrafficLimit(limit) }
         driver = model.driver.wire
+        if let selection = model.driverSelection {
+            driverSelection.automatic = selection.automatic
+            driverSelection.fromSetting = selection.fromSetting
+            if let reason = selection.reason { driverSelection.reason = reason }
+        }
         accel = model.accel.wire
         restart = Covey_V1_RestartPolicy(model.restart)
         if let program = model.program { self.program = Covey_V1_Program(program) }
@@ -122,6 +127,12 @@ extension MachineSpec {
         nested = message.nested
         if message.hasCpuLimitMillis { cpuLimit = CPULimit(millis: message.cpuLimitMillis) }
         if !message.annotations.isEmpty { annotations = message.annotations }
+        if message.hasDriverSelection {
+            let selection = message.driverSelection
+            driverSelection = DriverSelection(
+                automatic: selection.automatic, fromSetting: selection.fromSetting,
+                reason: selection.hasReason ? selection.reason : nil)
+        }
         (claimsAtStart, forksVolumes) = (message.claimsAtStart, message.forksVolumes)
         unclaimedPorts = try message.unclaimedPorts.ports("spec.unclaimed_ports")
         unclaimedVolumes = try message.unclaimedVolumes.converted { mount throws(CoveyError) in try VolumeMount(mount) }
@@ -214,7 +225,7 @@ extension MachineRequest {
         if message.hasEgress { egress = try EgressPolicy(wire: message.egress, "egress") }
         if message.hasNetworkLimit { networkLimit = TrafficLimit(message.networkLimit) }
         if message.hasDiskLimit { diskLimit = TrafficLimit(message.diskLimit) }
-        driver = try DriverName.optional(message.driver, "driver")
+        driver = try DriverChoice.optional(message.driver, "driver")
         accel = try Accelerator.optional(message.accel, "accel")
         if message.hasRestart { restart = try RestartPolicy(message.restart) }
         if message.hasProgram { program = Program(message.program) }
@@ -291,6 +302,7 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         if let description = model.description { description_p = description }
         environment = model.environment
         removedEnvironment = model.removedEnvironment
+        driver = model.driver.wire
         if let limit = model.stopTimeout {
             stopTimeout = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds)
         }
@@ -344,6 +356,7 @@ extension MachineChange {
         if message.hasDescription_p { description = message.description_p }
         environment = message.environment
         removedEnvironment = message.removedEnvironment
+        driver = try DriverChoice.optional(message.driver, "driver")
         if message.hasStopTimeout {
             stopTimeout = .milliseconds(try message.stopTimeout.milliseconds("stop_timeout"))
         }

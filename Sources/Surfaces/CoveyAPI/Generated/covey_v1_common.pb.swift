@@ -273,7 +273,12 @@ package nonisolated enum Covey_V1_Driver: SwiftProtobuf.Enum, Swift.CaseIterable
   case unspecified // = 0
   case qemu // = 1
   case firecracker // = 2
+
+  /// Experimental.
   case cloudHypervisor // = 3
+
+  /// Only in requests: Firecracker if the node has it and the VM needs nothing that it lacks, otherwise QEMU.
+  case auto // = 4
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -286,6 +291,7 @@ package nonisolated enum Covey_V1_Driver: SwiftProtobuf.Enum, Swift.CaseIterable
     case 1: self = .qemu
     case 2: self = .firecracker
     case 3: self = .cloudHypervisor
+    case 4: self = .auto
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -296,6 +302,7 @@ package nonisolated enum Covey_V1_Driver: SwiftProtobuf.Enum, Swift.CaseIterable
     case .qemu: return 1
     case .firecracker: return 2
     case .cloudHypervisor: return 3
+    case .auto: return 4
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -306,6 +313,7 @@ package nonisolated enum Covey_V1_Driver: SwiftProtobuf.Enum, Swift.CaseIterable
     .qemu,
     .firecracker,
     .cloudHypervisor,
+    .auto,
   ]
 
 }
@@ -540,7 +548,7 @@ nonisolated extension Covey_V1_ArtifactState: SwiftProtobuf._ProtoNameProviding 
 }
 
 nonisolated extension Covey_V1_Driver: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DRIVER_UNSPECIFIED\0\u{1}DRIVER_QEMU\0\u{1}DRIVER_FIRECRACKER\0\u{1}DRIVER_CLOUD_HYPERVISOR\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DRIVER_UNSPECIFIED\0\u{1}DRIVER_QEMU\0\u{1}DRIVER_FIRECRACKER\0\u{1}DRIVER_CLOUD_HYPERVISOR\0\u{1}DRIVER_AUTO\0")
 }
 
 nonisolated extension Covey_V1_Accelerator: SwiftProtobuf._ProtoNameProviding {

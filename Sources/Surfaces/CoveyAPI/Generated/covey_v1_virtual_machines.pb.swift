@@ -1354,11 +1354,50 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
     set {_uniqueStorage()._onExpiry = newValue}
   }
 
+  /// Unset if the creator named the driver, or it is QEMU by default.
+  package var driverSelection: Covey_V1_DriverSelection {
+    get {_storage._driverSelection ?? Covey_V1_DriverSelection()}
+    set {_uniqueStorage()._driverSelection = newValue}
+  }
+  /// Returns true if `driverSelection` has been explicitly set.
+  package var hasDriverSelection: Bool {_storage._driverSelection != nil}
+  /// Clears the value of `driverSelection`. Subsequent reads from it will return its default value.
+  package mutating func clearDriverSelection() {_uniqueStorage()._driverSelection = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// How a VM got a driver that its creator did not name.
+package nonisolated struct Covey_V1_DriverSelection: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Whether the node chooses.
+  package var automatic: Bool = false
+
+  /// Whether the choice is that of the setting `machine.driver`.
+  package var fromSetting: Bool = false
+
+  /// Why the node chose the driver; unset until it has.
+  package var reason: String {
+    get {_reason ?? String()}
+    set {_reason = newValue}
+  }
+  /// Returns true if `reason` has been explicitly set.
+  package var hasReason: Bool {self._reason != nil}
+  /// Clears the value of `reason`. Subsequent reads from it will return its default value.
+  package mutating func clearReason() {self._reason = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _reason: String? = nil
 }
 
 /// The VM that a fork or a restored snapshot came from.
@@ -2407,7 +2446,7 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   /// Clears the value of `diskBytes`. Subsequent reads from it will return its default value.
   package mutating func clearDiskBytes() {_uniqueStorage()._diskBytes = nil}
 
-  /// Default: the node's default driver.
+  /// Default: the setting `machine.driver`.
   package var driver: Covey_V1_Driver {
     get {_storage._driver}
     set {_uniqueStorage()._driver = newValue}
@@ -4085,6 +4124,12 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._onExpiry = newValue}
   }
 
+  /// Only for a stopped VM. Its next start converts the root disk if necessary.
+  package var driver: Covey_V1_Driver {
+    get {_storage._driver}
+    set {_uniqueStorage()._driver = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -5016,7 +5061,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -5080,6 +5125,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _unclaimedPorts: [String] = []
     var _unclaimedVolumes: [Covey_V1_VolumeMount] = []
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
+    var _driverSelection: Covey_V1_DriverSelection? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5151,6 +5197,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _unclaimedPorts = source._unclaimedPorts
       _unclaimedVolumes = source._unclaimedVolumes
       _onExpiry = source._onExpiry
+      _driverSelection = source._driverSelection
     }
   }
 
@@ -5230,6 +5277,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 535: try { try decoder.decodeRepeatedMessageField(value: &_storage._unclaimedVolumes) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 550: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
+        case 560: try { try decoder.decodeSingularMessageField(value: &_storage._driverSelection) }()
         default: break
         }
       }
@@ -5425,6 +5473,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._backups {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 550)
       } }()
+      try { if let v = _storage._driverSelection {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 560)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5495,10 +5546,55 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._unclaimedPorts != rhs_storage._unclaimedPorts {return false}
         if _storage._unclaimedVolumes != rhs_storage._unclaimedVolumes {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
+        if _storage._driverSelection != rhs_storage._driverSelection {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_DriverSelection: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DriverSelection"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}automatic\0\u{3}from_setting\0\u{1}reason\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.automatic) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.fromSetting) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self._reason) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.automatic != false {
+      try visitor.visitSingularBoolField(value: self.automatic, fieldNumber: 1)
+    }
+    if self.fromSetting != false {
+      try visitor.visitSingularBoolField(value: self.fromSetting, fieldNumber: 2)
+    }
+    try { if let v = self._reason {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_DriverSelection, rhs: Covey_V1_DriverSelection) -> Bool {
+    if lhs.automatic != rhs.automatic {return false}
+    if lhs.fromSetting != rhs.fromSetting {return false}
+    if lhs._reason != rhs._reason {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8892,7 +8988,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -8930,6 +9026,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _replicate: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
+    var _driver: Covey_V1_Driver = .unspecified
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -8975,6 +9072,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _replicate = source._replicate
       _maxReplicaAge = source._maxReplicaAge
       _onExpiry = source._onExpiry
+      _driver = source._driver
     }
   }
 
@@ -9028,6 +9126,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 141: try { try decoder.decodeSingularMessageField(value: &_storage._replicate) }()
         case 142: try { try decoder.decodeSingularMessageField(value: &_storage._maxReplicaAge) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
+        case 560: try { try decoder.decodeSingularEnumField(value: &_storage._driver) }()
         default: break
         }
       }
@@ -9145,6 +9244,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._onExpiry != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
       }
+      if _storage._driver != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._driver, fieldNumber: 560)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -9189,6 +9291,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._replicate != rhs_storage._replicate {return false}
         if _storage._maxReplicaAge != rhs_storage._maxReplicaAge {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
+        if _storage._driver != rhs_storage._driver {return false}
         return true
       }
       if !storagesAreEqual {return false}

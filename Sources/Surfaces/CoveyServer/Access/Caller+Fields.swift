@@ -23,6 +23,7 @@ extension Caller {
         var added = MachineSpec(image: "")
         (added.ports, added.volumes, added.networks) = (change.publish, change.attach, change.networks ?? [])
         added.clusterPorts = change.clusterPorts
+        if let driver = change.driver { added.setDriver(driver) }
         try check(creating: added, in: tenant)
         if !change.detach.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "detaching a volume") }
         if change.life.expiry != nil || change.life.onExpiry != nil {

@@ -25,7 +25,7 @@ extension MachineSpec {
             let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"
             needed.append(.init(.hostPort, for: "host port \(port.hostPort)", remedy: remedy))
         }
-        if let driver, driver != .qemu {
+        if let driver = driverChoice, driver != .qemu {
             needed.append(.init(.hostDriver, for: "driver \(driver.rawValue)", remedy: "omit --driver"))
         }
         if nested { needed.append(.init(.hostNested, for: "nested virtualization", remedy: "omit --nested")) }

@@ -28,6 +28,10 @@ struct Migrations {
         try await repositories.moves.volumes(of: machine)
         let target = try await MoveTargets(repositories, from: context.settings.node).migration(of: machine, to: named)
         let (mode, notLive) = try await resolve(mode, for: machine)
+        if machine.status.driver == .firecracker, mode == .suspend || machine.status.suspended != nil {
+            // An older node would take the saved memory for damaged.
+            try await repositories.nodes.require(.driverChoice)
+        }
         let request = MigrationRequest(machine.metadata.id, to: target, mode: mode)
         let changed = try await repositories.machines.updateSpec(
             machine.metadata.id, requestID: requestID, kind: .migrateMachine
@@ -50,8 +54,10 @@ struct Migrations {
         { obstacle = obstacle ?? error.message }
         guard let obstacle else { return (.live, nil) }
         guard mode == .auto else {
+            let isQEMU = machine.status.driver ?? .qemu == .qemu
             throw CoveyError(
-                .conflict, "vm \(machine.metadata.name) cannot move live: \(obstacle)", remedy: "omit --mode",
+                .conflict, "vm \(machine.metadata.name) cannot move live: \(obstacle)",
+                remedy: isQEMU ? "omit --mode" : "omit --mode, or \(DriverName.changeToQEMU(machine.metadata.name))",
                 resource: ResourceReference("vm", machine.metadata.name), retryable: false)
         }
         return (

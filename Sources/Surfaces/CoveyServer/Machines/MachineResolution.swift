@@ -25,11 +25,13 @@ struct MachineResolution: Sendable {
         if spec.onExpiry != nil || spec.runtime?.noCommand == true || spec.runtime?.isolated == true {
             try await context.repositories.nodes.require(.sandboxes)
         }
+        if spec.driverSelection != nil { try await context.repositories.nodes.require(.driverChoice) }
         let shares = try shares(request.shares)
         if let target = routing.target {
             // A node that has not registered yet refuses by itself what it cannot run.
             let drivers = try await ifFound { try await context.repositories.nodes.get(target).status.drivers }
-            try context.validation.check(driver: spec.driver, accel: spec.accel, facts: drivers ?? [])
+            try context.validation.check(
+                driver: spec.requiredDriver(among: drivers ?? []), accel: spec.accel, facts: drivers ?? [])
         }
         var scoped = self
         scoped.host = routing.isCluster ? nil : routing.target

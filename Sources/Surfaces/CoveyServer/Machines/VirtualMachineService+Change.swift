@@ -14,6 +14,7 @@ extension VirtualMachineService {
         // Before the call is forwarded, since an older node would ignore these fields.
         if !change.life.availability.isEmpty { try await context.repositories.nodes.require(.failoverOptions) }
         if change.life.onExpiry != nil { try await context.repositories.nodes.require(.sandboxes) }
+        if change.driver != nil { try await context.repositories.nodes.require(.driverChoice) }
         if !change.clusterPorts.isEmpty { try await context.repositories.nodes.require(.clusterPorts) }
         if change.networks?.contains(where: { !$0.aliases.isEmpty }) == true {
             try await context.repositories.nodes.require(.containers)
@@ -39,6 +40,7 @@ extension VirtualMachineService {
         }
         let (wish, live) = (change, try await live(machine))
         let image = try await imageSize(machine, for: change)
+        let drivers = change.driver == nil ? nil : try await drivers(of: machine)
         @Sendable func plan(_ old: VirtualMachine, _ new: VirtualMachine) -> MachineChangePlan {
             MachineChangePlan(from: old.withoutImpliedNode, to: new.withoutImpliedNode, image: image, live: live)
         }
@@ -63,6 +65,7 @@ extension VirtualMachineService {
             try wish.apply(to: &current, image: image, volumes: Volumes.limit)
             try validation.check(labels: current.metadata.labels)
             try validation.check(environment: current.spec.environment)
+            if let drivers { try validation.check(newDriverOf: current.spec, facts: drivers) }
             if let refusal = plan(old, current).refusal { throw refusal }
         }
         if !request.dryRun, !machine.spec.networks.isEmpty {
@@ -91,18 +94,19 @@ extension VirtualMachineService {
         return answer
     }
 
+    /// Those of the VM's node; none if it has no node.
+    private func drivers(of machine: VirtualMachine) async throws -> [DriverFacts] {
+        guard let node = machine.status.node else { return [] }
+        return try await ifFound { try await context.repositories.nodes.get(node).status.drivers } ?? []
+    }
+
     /// What the driver of a machine changes while it runs.
     private func live(_ machine: VirtualMachine) async throws -> Set<LiveChange> {
         guard !machine.status.phase.holdsNothing else { return [] }
         guard let status = try await ifFound({ try await context.repositories.nodes.get(machine.boundNode()).status })
         else { return [] }
         let driver = machine.status.driver ?? machine.spec.driver ?? status.drivers.first?.driver
-        var live = Set(status.drivers.first { $0.driver == driver }?.live ?? [])
-        // A mapped device is as long as its table says.
-        if status.disks.contains(where: { $0.chosen && $0.strategy.usable(by: driver ?? .qemu) == .deviceMapper }) {
-            live.remove(.disk)
-        }
-        return live
+        return Set(status.drivers.first { $0.driver == driver }?.live ?? [])
     }
 
     /// The size of the image below a disk that is to grow.

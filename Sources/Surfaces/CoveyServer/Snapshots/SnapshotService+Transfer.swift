@@ -85,6 +85,10 @@ extension SnapshotService {
             of: try await owned(manifest.snapshot.spec.machine, tenant), on: context.settings.node)
         try Names.check(snapshot.metadata.name, kind: "snapshot")
         try context.validation.check(labels: snapshot.metadata.labels)
+        // A file's word must not spare its importer the permission for a driver.
+        if snapshot.spec.content.awaitsDriver || !context.validation.offers(snapshot.spec.content.driver) {
+            snapshot.spec.content.driverSelection = nil
+        }
         snapshot.spec.content.fitRootDisk(to: manifest.disk)
         try context.validation.check(snapshot.spec.content)
         try await checkVolumes(of: snapshot)

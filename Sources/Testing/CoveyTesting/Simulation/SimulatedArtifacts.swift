@@ -121,7 +121,17 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
         try removeFile("\(path).layers")
     }
 
-    package func checkLayers(at path: String) async throws { try host.check("layers") }
+    package func replace(at path: String, byRawFile file: String, over image: StoredImage) async throws {
+        try await install(file, at: path, imageDigest: image.digest)
+        try removeFile(file)
+    }
+
+    package func growDevice(at path: String, over image: StoredImage, to size: ByteCount) async throws {}
+
+    package func canLayer(at path: String, for driver: DriverName) async throws -> Bool {
+        try host.check("layers")
+        return driver == .qemu
+    }
 
     package func putLayer(at path: String, as layer: String, over image: StoredImage) async throws -> RootDisk {
         try host.check("layer")

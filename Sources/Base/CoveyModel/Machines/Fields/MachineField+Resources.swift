@@ -32,9 +32,10 @@ extension MachineField {
         read: { $0.spec.memory }, create: { $0.memory = $1 }, update: { $0.memory = $1.new })
 
     package static let driver = MachineField(
-        "driver", flag: "driver", Codecs.choice(DriverName.self), example: "qemu",
-        about: "The VMM that runs the VM.",
-        read: { $0.spec.driver }, create: { $0.driver = $1 })
+        "driver", flag: "driver", Codecs.choice(DriverChoice.self), example: "qemu",
+        about: "The VMM: auto takes Firecracker where it fits, and cloud-hypervisor is experimental.",
+        diff: .elsewhere,
+        read: { $0.spec.driverChoice }, create: { $0.driver = $1 })
 
     package static let accel = MachineField(
         "accel", flag: "accel", Codecs.choice(Accelerator.self), example: "tcg",

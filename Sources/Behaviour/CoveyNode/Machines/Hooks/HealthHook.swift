@@ -136,7 +136,7 @@ final class HealthHook: RunObserver, MessageHook, PreplanHook, ReconcileHook {
             let responded = await ping(run.session, within: timeout)
             // A VM that was paused in the meantime could not respond.
             let after = run.state
-            if !after.isPaused, after.pausedFor == before.pausedFor {
+            if !after.isPaused, !run.isHeld, after.pausedFor == before.pausedFor {
                 run.post(Heartbeat(at: vm.clock.uptime(), responded: responded))
             }
         }

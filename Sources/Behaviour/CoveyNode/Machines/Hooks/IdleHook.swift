@@ -45,7 +45,7 @@ final class IdleHook: RunObserver, ReconcileHook {
     }
 
     private func sample(_ run: ActiveRun) async -> IdleMeter.Sample? {
-        guard let vmm = run.vmm as? any MeasuredVMM else { return nil }
+        guard let vmm = run.vmm as? any MeasuredVMM, !run.isHeld else { return nil }
         do {
             let used = try await withDeadline(.seconds(5), "reading the VMM's stats") { try await vmm.figures() }
             let traffic = try await networks.figures(of: vm.id)

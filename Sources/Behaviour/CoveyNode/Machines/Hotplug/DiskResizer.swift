@@ -30,7 +30,7 @@ struct DiskResizer: Sendable {
             do {
                 // A disk of the default size can be larger than the spec asks, and the VMM would truncate it.
                 let present = try await capacity(of: machine) ?? size
-                try await grow(to: max(size, present), vmm, session)
+                try await grow(machine, to: max(size, present), vmm, session)
                 change.disk = size
             } catch {
                 vm.logger.warning("cannot grow the root disk", metadata: ["error": "\(error)"])
@@ -56,11 +56,16 @@ struct DiskResizer: Sendable {
         return try await disks.capacity(at: vm.layout.disk(vm.id), over: try await images.image(image))
     }
 
-    private func grow(to size: ByteCount, _ vmm: any DiskChangingVMM, _ session: any GuestSession) async throws {
+    private func grow(
+        _ machine: VirtualMachine, to size: ByteCount, _ vmm: any DiskChangingVMM, _ session: any GuestSession
+    ) async throws {
         guard session.hello.abilities.contains(.growth) else {
             throw CoveyError.agentTooOld(to: "grow the file system")
         }
         let aligned = ByteCount((size.bytes + 511) / 512 * 512)
+        if let image = machine.spec.imageID {
+            try await disks.growDevice(at: vm.layout.disk(vm.id), over: try await images.image(image), to: aligned)
+        }
         try await vmm.grow(disk: 0, to: aligned)
         try await vm.clock.pollGuest("growing the file system", longestPause: .milliseconds(500)) {
             try await session.growDisk(DiskPlan.rootSerial, to: aligned)

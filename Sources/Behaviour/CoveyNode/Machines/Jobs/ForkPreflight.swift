@@ -24,10 +24,10 @@ struct ForkPreflight {
         let handle = run.vmm.handle
         try machine.checkForkable(drivers: [handle.driver], isSnapshot: request.isSnapshot)
         let (vmm, record) = try await saved.checkSavable(machine, run)
-        guard let vmm = vmm as? any TemplateVMM, let disks = layers.disks else {
+        guard let vmm = vmm as? any TemplateVMM, layers.disks != nil else {
             throw CoveyError(
                 .unsupported, "VMs of the \(handle.driver.rawValue) driver cannot be forked",
-                remedy: "create the VM with another --driver")
+                remedy: DriverName.changeToQEMU(machine.metadata.name))
         }
         guard session?.hello.abilities.isSuperset(of: [.hold, .fork]) != false else {
             throw CoveyError.agentTooOld(
@@ -38,7 +38,6 @@ struct ForkPreflight {
             throw CoveyError(
                 .unsupported, "vm \(machine.metadata.name) cannot be forked: \(obstacle)", remedy: "restart the VM")
         }
-        try await disks.checkLayers(at: vm.layout.disk(vm.id))
         try await layers.checkDepth(machine, vm.store)
         try await checkMemory(for: request.names.count, of: machine)
         // The VM is down until its next run has started, so that start must not fail on a host check.

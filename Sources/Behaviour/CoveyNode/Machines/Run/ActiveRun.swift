@@ -81,6 +81,9 @@ final class ActiveRun: Sendable {
         link.pause(isPaused)
     }
 
+    /// Whether the guest cannot respond because its disks are being copied.
+    var isHeld: Bool { (vmm as? any HoldingVMM)?.isHeld == true }
+
     /// Whether the guest's memory is a template's.
     func sharesMemory() async throws -> Bool { try await (vmm as? any TemplateVMM)?.template() != nil }
 

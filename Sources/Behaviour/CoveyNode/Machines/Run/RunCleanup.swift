@@ -60,10 +60,11 @@ final class RunCleanup {
 
     func finish(_ ended: EndedRun) async throws {
         try vm.faults.reach("end.seen")
-        try await record(ended)
+        let status = try await record(ended).status
         unrecorded = nil
         try vm.faults.reach("end.recorded")
-        try await cleanUp(ended.generation)
+        // The source of a fork or snapshot is paused until its next run has the same disk.
+        try await cleanUp(ended.generation, keepsDisk: status.suspended?.template != nil)
         try vm.faults.reach("end.cleaned")
         try await conclude(setupError: ended.setupError)
     }
@@ -79,7 +80,7 @@ final class RunCleanup {
     }
 
     /// Removes everything that a run left on the host. It is idempotent, and needs no response from the VMM.
-    func cleanUp(_ generation: Int64) async throws {
+    func cleanUp(_ generation: Int64, keepsDisk: Bool = false) async throws {
         guard generation > 0 else { return }
         let handle = handle(of: generation)
         let driver = try drivers.named(handle.driver)
@@ -90,7 +91,7 @@ final class RunCleanup {
             try removeTree(layout.runFolder(id, generation))
             try removeFile(layout.memoryFile(id, generation))
         }
-        try await disks.release(at: layout.disk(id))
+        if !keepsDisk { try await disks.release(at: layout.disk(id)) }
         if case .unreadable = HandleFile.read(layout.handle(id)) {
             // It is kept for inspection, under a name that no run uses.
             _ = try await vm.pool.run { try moveAside(layout.handle(id)) }
@@ -149,7 +150,7 @@ final class RunCleanup {
         }
     }
 
-    private func record(_ ended: EndedRun) async throws {
+    private func record(_ ended: EndedRun) async throws -> VirtualMachine {
         try await vm.store.updateStatus { [now = vm.clock.now(), stable = vm.settings.stableRun] status in
             try status.move(to: .stopping)
             status.lastEnd = ended.end

@@ -33,7 +33,7 @@ package struct RunRecord: Hashable, Codable, Sendable {
     package var ownsMemory: Bool?
     /// Bytes of the memory's file, where it was kept.
     package var size: Int64?
-    /// SHA-256 of that file, in hex.
+    /// SHA-256 of that file in hex, or `pages-xxh64:` and the checksum of its pages.
     package var digest: String?
     /// The host's boot in which that file was written, as long as it may not outlive it; nil where it does.
     package var boot: String?
@@ -53,6 +53,9 @@ package struct RunRecord: Hashable, Codable, Sendable {
         self.accelerator = accelerator
         self.processor = processor
     }
+
+    /// Whether the saved memory is an image with holes, and not a stream.
+    var isSparse: Bool { driver == .firecracker }
 
     /// What the next run has, where it goes on with what was kept.
     var devices: (volumes: [VolumeID], shape: MachineShape)? { shape.map { (volumes ?? [], $0) } }

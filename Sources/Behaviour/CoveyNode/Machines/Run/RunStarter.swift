@@ -58,7 +58,7 @@ final class RunStarter {
             try vm.faults.reach("start.image")
             if restored == nil || machine.beginsAsCopy { try await channels.beginRun(vm.id) }
             try await storePreparing(machine, reason)
-            guard let prepared = try await preparation.prepare(machine, artifacts, restores: restored != nil) else {
+            guard let prepared = try await preparation.prepare(machine, artifacts, restoring: restored?.record) else {
                 return false
             }
             stopwatch.lap("disk")

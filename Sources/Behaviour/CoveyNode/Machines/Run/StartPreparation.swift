@@ -21,7 +21,7 @@ final class StartPreparation {
     private let loans: DiskLoans
     private let copyGuests: CopyGuestLauncher
     private let drivers: Drivers
-    private let disks: any MachineDiskStore
+    private let disks: RootDiskProvider
     private let layers: DiskLayers
     private let merge: MergeJob
     private let restored: RestoredVolumes
@@ -33,7 +33,7 @@ final class StartPreparation {
 
     init(
         _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks, loans: DiskLoans,
-        copyGuests: CopyGuestLauncher, drivers: Drivers, disks: any MachineDiskStore, layers: DiskLayers,
+        copyGuests: CopyGuestLauncher, drivers: Drivers, disks: RootDiskProvider, layers: DiskLayers,
         merge: MergeJob, restored: RestoredVolumes, revert: VolumeRevert, hostKeys: HostKeys,
         checkHost: @escaping @Sendable (StartNeeds) throws -> Void
     ) {
@@ -69,14 +69,17 @@ final class StartPreparation {
     }
 
     /// Checks the host and provisions the root disk; nil while the disk is lent. The phase must be stored first.
-    func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restores: Bool) async throws -> Prepared? {
+    func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restoring run: RunRecord?) async throws
+        -> Prepared?
+    {
         if loans.isLent(vm.id) {
             if loans.isExclusive(vm.id) { try waitForCopy(machine) }
             return nil
         }
         copyWait = nil
         try await copyGuests.removeVMM(of: vm.id)
-        let driver = try drivers.named(machine.spec.driver)
+        let driver =
+            if let run { try drivers.named(run.driver) } else { try await selectDriver(machine, artifacts.kernel) }
         _ = try await drivers.accelerator(for: machine, on: driver)
         let (kernel, image) = (artifacts.kernel, artifacts.image)
         // The size of an image that was still being built has not been charged yet.
@@ -92,12 +95,14 @@ final class StartPreparation {
         if machine.beginsAsCopy, let origin = machine.spec.origin {
             try await layers.share(origin.template, with: vm.id, over: image)
         }
-        try await disks.checkNotLost(of: machine, at: vm.layout.disk(vm.id), over: image)
+        try await disks.checkNotLost(of: machine, over: image)
         try await vm.clearCondition(Condition.diskMissing, current: machine)
-        let depth = try await merge.shortenDisk()
+        var depth = try await merge.shortenDisk()
         // Restored memory knows the disk at its current size.
-        let disk = try await disks.provision(
-            at: vm.layout.disk(vm.id), over: image, size: restores ? nil : machine.spec.disk, for: driver.name)
+        let disk = try await disks.provide(
+            for: machine, over: image, size: run == nil ? machine.spec.disk : nil, driver: driver.name)
+        // Only QEMU opens layers, so the disk has been converted.
+        if driver.name != .qemu { depth = nil }
         let hostKey = try await hostKeys.key(of: vm.id)
         return Prepared(artifacts: artifacts, driver: driver, disk: disk, layers: depth, hostKey: hostKey)
     }
@@ -108,6 +113,19 @@ final class StartPreparation {
             machine, on: vm.node, generation: generation,
             accelerator: try await drivers.accelerator(for: machine, on: prepared.driver),
             kernel: prepared.artifacts.kernel, root: prepared.disk, slot: try await vm.store.uidSlot())
+    }
+
+    /// The driver for a boot. The choice of `auto` is stored, so that copies and the scheduler know it.
+    private func selectDriver(_ machine: VirtualMachine, _ kernel: StoredKernel) async throws -> any VMMDriver {
+        let selected = await drivers.selecting(for: machine.spec, kernel: kernel)
+        if selected.driver != machine.spec.driver {
+            try await vm.store.updateSpec { spec in
+                guard spec.driverSelection == machine.spec.driverSelection else { return }
+                spec.driver = selected.driver
+                spec.driverSelection = selected.driverSelection
+            }
+        }
+        return try drivers.named(selected.driver)
     }
 
     /// A client decides how long `covey cp` lasts, so the wait has a deadline. Errors: ``ErrorCode/conflict`` after it.

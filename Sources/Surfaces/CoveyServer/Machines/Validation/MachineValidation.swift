@@ -27,6 +27,7 @@ package struct MachineValidation: Sendable {
         if let kernel = request.kernel { try Names.checkKernel(kernel) }
         try check(labels: request.labels)
         var spec = MachineSpec(request, cpus: defaults.cpus, memory: defaults.memory, accel: defaults.accel)
+        if request.driver == nil, defaults.driver != .qemu { spec.setDriver(defaults.driver, fromSetting: true) }
         try check(spec)
         if let ttl = request.ttl { try MachineLife.check(ttl, "--ttl") }
         if request.networks == [], !spec.hostPorts.isEmpty {
@@ -144,6 +145,19 @@ package struct MachineValidation: Sendable {
         throw CoveyError(
             .invalid, "a disk of \(disk) is smaller than the image \(image.metadata.name) (\(size.rounded))",
             remedy: "use --disk \(size) or more, or omit it")
+    }
+
+    /// Whether the setting `machine.driver` could have given a VM this driver.
+    func offers(_ driver: DriverName?) -> Bool {
+        defaults.driver.name == driver || defaults.driver == .auto && driver != .cloudHypervisor
+    }
+
+    /// Errors: ``ErrorCode/unsupported`` if a VM cannot run on the driver that it is changed to.
+    func check(newDriverOf spec: MachineSpec, facts: [DriverFacts]) throws(CoveyError) {
+        if spec.driver == .firecracker, let obstacle = spec.obstacleToFirecracker {
+            throw CoveyError(.unsupported, obstacle, remedy: "use --driver qemu or auto")
+        }
+        try check(driver: spec.requiredDriver(among: facts), accel: spec.accel, facts: facts)
     }
 
     /// Whether the host's drivers can do what is asked. `facts` is empty where nothing is known of them.

@@ -39,6 +39,9 @@ extension MachineField {
     }
 
     fileprivate func help(_ notes: String?...) -> ArgumentHelp {
-        ArgumentHelp(([key.about] + notes.compactMap { $0 }).joined(separator: " "))
+        // `joined` would cost a plain `exec` or `run` a scan of all protocol conformances.
+        var text = key.about
+        for case let note? in notes { text += " " + note }
+        return ArgumentHelp(text)
     }
 }

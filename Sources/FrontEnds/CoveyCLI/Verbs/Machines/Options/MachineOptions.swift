@@ -56,7 +56,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.cpuLimit) var cpuLimit: CPULimit?
         @Option(.memory, short: "m") var memory: ByteCount?
         @Option(.kernel) var kernel: String?
-        @Option(.driver) var driver: DriverName?
+        @Option(.driver) var driver: DriverChoice?
         @Option(.accel) var accel: Accelerator?
         @Flag(.nested) var nested = false
 
@@ -199,6 +199,7 @@ struct HealthOptions: ParsableArguments, Sendable {
 struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(.cpus) var cpus: Int?
     @Option(.memory, short: "m") var memory: ByteCount?
+    @Option(.driver) var driver: DriverChoice?
     @Option(.disk) var disk: ByteCount?
     @Option(.diskLimit) var diskLimit: DiskLimitArgument?
     @Option(.volumes) var volume: [VolumeMount] = []
@@ -235,6 +236,7 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
         change.networkLimit = networkLimit?.limit
         change.diskLimit = diskLimit?.limit
         change.networks = try network.networks()
+        change.driver = driver
         change.cpus = cpus
         change.memory = memory
         change.disk = disk

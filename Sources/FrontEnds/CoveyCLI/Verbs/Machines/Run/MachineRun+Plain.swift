@@ -27,6 +27,7 @@ extension MachineRun {
         case "-t", "--tty": tty = true
         case "--name": request.name = value
         case "--pool": pool = value
+        case "--driver": return read(DriverChoice(rawValue: value)) { request.driver = $0 }
         case "--cpus": return read(Int(value)) { request.cpus = $0 }
         case "-m", "--memory": return read(ByteCount(argument: value)) { request.memory = $0 }
         case "--wait": return read(CreateGoal(rawValue: value)) { wait = $0 }
