@@ -76,6 +76,8 @@ class Daemon:
 
     def kernel(self):
         """Debian's cloud kernel as a file: apt has no network where the daemon is."""
+        if given := os.environ.get("COVEY_KERNEL"):
+            return given
         depends = subprocess.run(
             ["apt-cache", "depends", "linux-image-cloud-amd64"], capture_output=True, text=True, check=True).stdout
         package = re.search(r"Depends: (linux-image-\S+)", depends)[1]

@@ -67,7 +67,10 @@ def commit():
     def git(*arguments):
         return subprocess.run(["git", *arguments], capture_output=True, text=True, check=True).stdout.strip()
 
-    changed = git("status", "--porcelain", "--untracked-files=no")
+    try:
+        changed = git("status", "--porcelain", "--untracked-files=no")
+    except (OSError, subprocess.CalledProcessError):
+        return "unknown"
     return git("rev-parse", "--short=12", "HEAD") + ("-dirty" if changed else "")
 
 

@@ -18,6 +18,7 @@ from .docker import build, docker_run
 from .sandboxes import sandboxes
 from .figures import alone, against
 from .forks import fork_many, fork_memory, forks, snapshot_pause, starts
+from .hardware import hardware
 from .http_api import http
 from .migration import migration, replication
 from .names import names
@@ -315,6 +316,7 @@ SUITES = {
     "task-rate": (task_rate, False, True),
     "metrics": (metrics, False, True),
     "sandboxes": (sandboxes, False, False),
+    "hardware": (hardware, False, False),
     "docker-run": (docker_run, False, False),
     "build": (build, False, False),
 }
