@@ -1,26 +1,14 @@
 #!/bin/bash
-# Runs in the nested VM: repeated resumes, a daemon that dies at each step of a fork, full memory, and the other driver.
+# Runs in the nested VM: a daemon that dies at each step of a fork, full memory, and the other driver.
 # shellcheck disable=SC2317,SC2016 # The steps are called by name, and the guests expand their own scripts.
 # shellcheck source=Tests/CoveyMachineTests/Firecracker/steps.sh
 . /payload/steps.sh
 export COVEY_MACHINE_DRIVER=firecracker COVEY_MACHINE_MEMORY=128M
 
-# A lost connection would cost its deadline of 500 ms or more. The instruction clock does not depend on the host's load.
-resumes() {
-    local round
-    eventually has_templates 1
-    covey vm create --name source busybox
-    for round in {1..50}; do
-        guest source "echo $round >>/dev/shm/rounds"
-        covey vm suspend source
-        covey vm resume source
-        has_status source '[.timeline[] | select(.stage == "kernel") | .milliseconds < 500] | join(" ")' true
-    done
-    same "$(seq 50)" "$(guest source 'cat /dev/shm/rounds')"
-}
-
 killed_daemon() {
     local point name client
+    eventually has_templates 1
+    covey vm create --name source busybox
     for point in fork.{begun,written,kept,layered,recorded,created,made,stored} end.recorded start.{disk,launched,handle}; do
         kill_daemon
         COVEY_FAULT_POINT=$point start_daemon
@@ -74,4 +62,4 @@ other_driver() {
     same start.handle "$(guest copy 'cat /point')"
 }
 
-run_steps resumes killed_daemon full_memory other_driver remove_all
+run_steps killed_daemon full_memory other_driver remove_all

@@ -31,8 +31,10 @@ guest() { covey exec "$1" -- sh -ec "$2"; }
 boot_id() { guest "$1" 'cat /proc/sys/kernel/random/boot_id'; }
 
 start_daemon() {
+    rm -f $root/covey.sock
     setsid covey daemon --root $root </dev/null &>>/run/daemon.log &
     echo $! >/run/daemon.pid
+    eventually test -S $root/covey.sock
     eventually covey ps -q
 }
 

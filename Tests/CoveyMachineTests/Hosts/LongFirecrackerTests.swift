@@ -36,8 +36,14 @@ struct LongFirecrackerXFSTests {
 
 @Suite("Firecracker under stress", .tags(.machine))
 struct LongFirecrackerRecoveryTests {
-    @Test("a VM survives 50 resumes, a daemon kill at each step of a fork, full memory and a change of driver")
+    @Test("a VM survives a daemon kill at each step of a fork, full memory and a change of driver")
     func recovery() async throws { try await NestedKVM.expectSuccess(of: "recovery.sh") }
+}
+
+@Suite("Resumes on Firecracker", .tags(.machine))
+struct LongFirecrackerResumeTests {
+    @Test("a VM resumes 50 times without a stall, and keeps its memory")
+    func resumes() async throws { try await NestedKVM.expectSuccess(of: "resumes.sh") }
 }
 
 @Suite("Sandboxes on Firecracker", .tags(.machine))
