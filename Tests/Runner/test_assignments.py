@@ -8,6 +8,10 @@ CHECK = runpy.run_path(str(SCRIPTS / "check-assignments"))
 
 
 class AssignmentTests(Checkout):
+    def test_a_tuple_type_is_not_a_second_variable(self):
+        source = "var pair: (A, B?) = (1, nil)\nlet (a, b): (A, B) = (1, 2)\ncase .one: (a, b) = (1, 2)"
+        self.assertEqual(CHECK["packed_lines"](source), [2, 3])
+
     def test_packed_assignments_are_found(self):
         for code in (
             "(a, b) = (1, 2)",
