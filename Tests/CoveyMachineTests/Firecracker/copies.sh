@@ -132,11 +132,11 @@ full_disk() {
     covey vm create --name filler --disk 32M busybox
     guest filler 'echo synced >/mark; sync'
     covey exec -d filler -- sh -c 'sleep 3; dd if=/dev/zero of=/large bs=1M count=20 conv=fsync 2>/dev/null'
-    fallocate --length $(($(stat --file-system --format '%f * %S' $root) - 30000000)) $root/ballast
-    dd if=/dev/zero of=$root/rest bs=1M || true
+    fallocate --length $(($(stat --file-system --format '%f * %S' "$root") - 30000000)) "$root"/ballast
+    dd if=/dev/zero of="$root"/rest bs=1M || true
     sleep 8
     [ "$file_system" = xfs ] || contains Invalid "$(dmsetup status)"
-    rm $root/ballast $root/rest
+    rm "$root"/ballast "$root"/rest
     covey kill --power-off filler
     eventually covey start filler
     same synced "$(on_disk filler /mark)"

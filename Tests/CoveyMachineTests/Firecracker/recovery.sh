@@ -17,10 +17,10 @@ killed_daemon() {
         client=$!
         eventually daemon_is_gone
         start_daemon
-        wait $client
+        wait "$client"
         for name in source copy; do
-            eventually has_status $name '[.phase, .needsIdentity == true, .forking != null] | join(" ")' 'running false false'
-            same "$name $point $point" "$(guest $name 'hostname; cat /dev/shm/point /point' | xargs)"
+            eventually has_status "$name" '[.phase, .needsIdentity == true, .forking != null] | join(" ")' 'running false false'
+            same "$name $point $point" "$(guest "$name" 'hostname; cat /dev/shm/point /point' | xargs)"
         done
         covey rm -f copy
     done

@@ -62,16 +62,23 @@ mount_root() {
     mount -o loop /root.img $root
 }
 
+leftovers() {
+    pgrep -x 'firecracker|qemu-system-x86'
+    pgrep -f 'sleep infinity'
+    losetup --list | grep "$root"
+    dmsetup ls | grep covey
+    find "$root/run/vm" "$root/vms" -mindepth 1 -maxdepth 1 ! -name '.*'
+    find "$root"/vms/.{snapshots,templates,layers,disk-copies} -mindepth 1
+    covey doctor --leaks -q
+}
+
+is_clean() { same '' "$(leftovers)"; }
+
 # The last step.
 remove_all() {
     covey ps -aq | xargs -r covey rm -f
     covey snapshot ls -q | xargs -r covey snapshot rm
     covey volume ls -q | xargs -r covey volume rm
-    is_clean() {
-        same '' "$(pgrep -x 'firecracker|qemu-system-x86'; pgrep -f 'sleep infinity'; losetup --list | grep $root
-            dmsetup ls | grep covey; find "$root/run/vm" "$root/vms" -mindepth 1 -maxdepth 1 ! -name '.*'
-            find "$root"/vms/.{snapshots,templates,layers,disk-copies} -mindepth 1; covey doctor --leaks -q)"
-    }
     eventually is_clean
 }
 

@@ -27,7 +27,10 @@ struct BootTemplateKey: Hashable, Codable, Sendable {
     /// Nil for a VM with more shares than hot-plug slots. Disks in hot-plug slots do not count. Blocks.
     init?(_ plan: LaunchPlan, of tenant: String, driver: any BootTemplateVMMDriver, on node: NodeContext) throws {
         guard plan.shares.count <= plan.slots, let tools = plan.disks.first(where: \.readOnly)?.path else { return nil }
-        (self.tenant, self.driver, accelerator, bootID) = (tenant, driver.name, plan.accelerator, node.bootID)
+        self.tenant = tenant
+        self.driver = driver.name
+        accelerator = plan.accelerator
+        bootID = node.bootID
         (cpus, interfaces, slots, shares) = (plan.cpus, plan.interfaces.count, plan.slots, plan.shares.count)
         disks = plan.disks.count { $0.slot == nil }
         (memory, memoryPadding) = (plan.memory, plan.memoryPadding)
