@@ -68,7 +68,7 @@ struct KernelStoreTests {
         #expect(
             plug.map(ModuleTree.name(of:)).last == (isModular ? "virtio_pci" : nil) && !names.contains("virtio_pci"))
         let vsock = String(decoding: found["covey/vsock"] ?? [], as: UTF8.self).split(separator: "\n").map(String.init)
-        #expect(vsock.map(ModuleTree.name(of:)).last == "vmw_vsock_virtio_transport")
+        #expect(vsock.map(ModuleTree.name(of:)).suffix(2) == ["vmw_vsock_virtio_transport", "virtio_rng"])
         for path in list + network + plug + vsock {
             #expect(found[String(path.dropFirst())]?.starts(with: [0x7F, 0x45, 0x4C, 0x46]) == true)
         }
