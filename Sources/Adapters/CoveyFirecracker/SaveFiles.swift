@@ -95,6 +95,8 @@ struct SaveFiles: Sendable {
         if let number = note.base {
             let base = try openFile(handle.descriptorPath(number), [.readOnly, .nonBlocking])
             if covey_clone_file(file.raw, base.raw) != 0 {
+                // First, or XFS would allocate the holes while the file grows.
+                try check("ftruncate", Self.subject) { ftruncate(file.raw, note.memory) }
                 var copier = RangeCopier(to: file.raw, Self.subject, cancellation)
                 try copier.copyData(of: base.raw, upTo: note.memory, zeros: .skipped(block: SparseFile.page))
             }

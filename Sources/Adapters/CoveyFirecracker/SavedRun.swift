@@ -55,7 +55,10 @@ struct SavedRun: Hashable, Sendable {
     /// Puts the devices behind the memory in a file. Blocks.
     static func append(_ devices: DeviceState, to file: SharedDescriptor) throws {
         let run = SavedRun(memory: try FileFacts(descriptor: file.raw).size, state: Int64(devices.bytes.count))
-        try writeAll(file.raw, devices.bytes + run.trailer, at: Int(run.memory), SaveFiles.subject)
+        let tail = devices.bytes + run.trailer
+        // XFS would allocate far ahead of a write that extends the file.
+        try check("ftruncate", SaveFiles.subject) { ftruncate(file.raw, Int(run.memory) + tail.count) }
+        try writeAll(file.raw, tail, at: Int(run.memory), SaveFiles.subject)
     }
 
     private static func bytes(_ value: Int64) -> [UInt8] {
