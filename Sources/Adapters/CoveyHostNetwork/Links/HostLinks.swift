@@ -121,7 +121,7 @@ struct HostLinks: ~Copyable {
         return try make(alias: alias, owner: owner)
     }
 
-    private func setOwner(_ name: String, _ owner: UInt32) throws(SystemError) {
+    private func setOwner(_ name: String, _ owner: UInt32) throws {
         try beforeStep()
         try TapDevice.setOwner(name, owner)
     }

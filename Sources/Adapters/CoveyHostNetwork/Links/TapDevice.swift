@@ -6,6 +6,7 @@ internal import Glibc
 enum TapDevice {
     /// Who may open a tap that belongs to nobody.
     static let root: UInt32 = 0
+    private static let releaseLimit = Duration.seconds(5)
 
     /// Makes a tap that stays, runs `prepare` on it first, and leaves nothing where that fails or we are killed in it.
     ///
@@ -13,9 +14,11 @@ enum TapDevice {
     static func make(_ name: String, owner: UInt32, prepare: () throws -> Void) throws {
         let tun = try openFile("/dev/net/tun", .readWrite)
         try check("ioctl TUNSETIFF", name) { covey_attach_tap(tun.raw, name, 1) }
-        try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tun.raw, owner) }
-        try prepare()
-        try check("ioctl TUNSETPERSIST", name) { covey_set_tap_persistence(tun.raw, 1) }
+        try configure(tun, name) { tap in
+            try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tap, owner) }
+            try prepare()
+            try check("ioctl TUNSETPERSIST", name) { covey_set_tap_persistence(tap, 1) }
+        }
     }
 
     /// Opens a tap as a VMM does, with virtio headers. Errors: `EBUSY` where a VMM holds it.
@@ -26,8 +29,26 @@ enum TapDevice {
     }
 
     /// Changes who may open a tap. Errors: `EBUSY` where a VMM holds it.
-    static func setOwner(_ name: String, _ owner: UInt32) throws(SystemError) {
-        let tap = try open(name)
-        try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tap.raw, owner) }
+    static func setOwner(_ name: String, _ owner: UInt32) throws {
+        try configure(open(name), name) { tap in
+            try check("ioctl TUNSETOWNER", name) { covey_set_tap_owner(tap, owner) }
+        }
+    }
+
+    /// Runs `body`, closes the tap, and waits until the kernel has released it.
+    ///
+    /// A process that another thread starts meanwhile has a copy of the descriptor until its `execve`. For that long,
+    /// nobody else can open the tap, and one that is not persistent still exists.
+    private static func configure(_ tap: consuming FileDescriptor, _ name: String, _ body: (Int32) throws -> Void)
+        throws
+    {
+        var netlink = try NetlinkSocket()
+        let descriptor = tap.release()
+        defer {
+            close(descriptor)
+            let deadline = ContinuousClock.now + releaseLimit
+            while (try? netlink.link(named: name))?.hasCarrier == true, ContinuousClock.now < deadline { usleep(1000) }
+        }
+        try body(descriptor)
     }
 }

@@ -145,6 +145,13 @@ extension NetlinkMessage {
         NetlinkMessage(type: RouteType.getLink, flags: .dump, header: linkHeader(index: 0))
     }
 
+    /// Asks for one link. The acknowledgement ends the response.
+    static func link(named name: String) -> NetlinkMessage {
+        var message = NetlinkMessage(type: RouteType.getLink, flags: .acknowledge, header: linkHeader(index: 0))
+        message.add(LinkAttribute.name, text: name)
+        return message
+    }
+
     /// Makes a bridge that learns, without spanning tree, that passes every multicast on.
     static func newBridge(_ name: String, mac: MACAddress, mtu: Int) -> NetlinkMessage {
         var message = NetlinkMessage(
