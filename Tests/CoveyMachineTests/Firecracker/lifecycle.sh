@@ -139,6 +139,11 @@ halt() {
     covey vm start peer
     guest peer 'echo "reboot: System halted" >/dev/console; sleep 7'
     covey exec -d peer -- sh -c 'sleep 1; poweroff -f'
+    # A pause delays the detection, and must not prevent it.
+    sleep 3
+    covey vm pause peer
+    sleep 20
+    covey vm resume peer || true
     eventually has_status peer '[.phase, .lastEnd] | join(" ")' 'stopped poweredOff'
 }
 

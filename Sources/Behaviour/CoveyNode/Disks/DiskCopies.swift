@@ -185,7 +185,9 @@ final class DiskCopies: Sendable {
         if let vmm = vmm as? any BackupVMM {
             try await vmm.copy(disks, progress: progress)
         } else if let vmm = vmm as? any HoldingVMM {
-            try await HeldDisks(idle: idle).copy(disks, of: machine, in: vmm, progress: progress)
+            try await HeldDisks(idle: idle).copy(disks, of: machine, in: vmm, progress: progress) {
+                unmark(machine.metadata.id)
+            }
         }
     }
 

@@ -7,9 +7,10 @@ internal import CoveyVMM
 struct HeldDisks: Sendable {
     let idle: IdleDisks
 
+    /// - Parameter released: Called when the guest runs again, and the rest needs neither it nor its disks.
     func copy(
         _ copies: [DiskCopy], of machine: VirtualMachine, in vmm: any HoldingVMM,
-        progress: @escaping DiskCopies.Progress
+        progress: @escaping DiskCopies.Progress, released: () -> Void
     ) async throws {
         let pool = idle.node.pool
         let image = try await idle.image(of: machine)
@@ -25,6 +26,7 @@ struct HeldDisks: Sendable {
                 }
             }
         }
+        released()
         for copy in copies where copy.rawFile == nil {
             try await idle.flatten(copy.path, of: machine, to: copy.path)
             try await idle.disks.remove(at: copy.path)

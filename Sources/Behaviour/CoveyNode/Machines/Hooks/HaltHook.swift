@@ -32,13 +32,21 @@ struct HaltHook: RunObserver {
         var seen = try await vm.pool.run { end(of: log) }
         while true {
             try await vm.clock.sleep(interval)
+            guard isExecuting(run) else { continue }
             let current = try await vm.pool.run { end(of: log) }
-            defer { seen = current }
             guard current != seen, current.line.contains("reboot: "), current.line.contains(lastWords) else { continue }
             // Any program of the guest can print those words.
-            if let session = run.session, (try? await session.ping()) != nil { continue }
-            if !run.state.isPaused, !run.state.isSaving, !run.isHeld { return }
+            let pausedFor = run.state.pausedFor
+            if let session = run.session, (try? await session.ping()) != nil {
+                seen = current
+            } else if isExecuting(run), run.state.pausedFor == pausedFor {
+                return
+            }
         }
+    }
+
+    private static func isExecuting(_ run: ActiveRun) -> Bool {
+        !run.state.isPaused && !run.state.isSaving && !run.isHeld
     }
 
     /// The size and the last line of a log that may be rotated at any time. Blocks.
