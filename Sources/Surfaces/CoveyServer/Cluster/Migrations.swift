@@ -53,16 +53,15 @@ struct Migrations {
             where error.code == .unsupported
         { obstacle = obstacle ?? error.message }
         guard let obstacle else { return (.live, nil) }
+        let isQEMU = machine.status.driver ?? .qemu == .qemu
         guard mode == .auto else {
-            let isQEMU = machine.status.driver ?? .qemu == .qemu
             throw CoveyError(
                 .conflict, "vm \(machine.metadata.name) cannot move live: \(obstacle)",
                 remedy: isQEMU ? "omit --mode" : "omit --mode, or \(DriverName.changeToQEMU(machine.metadata.name))",
                 resource: ResourceReference("vm", machine.metadata.name), retryable: false)
         }
-        return (
-            machine.status.driver ?? .qemu == .qemu ? .suspend : .cold,
-            machine.status.phase == .running ? obstacle : nil
-        )
+        // Nobody loses processes through a driver that they did not name. A cold move works between any two hosts.
+        let keepsMemory = isQEMU || machine.status.driver == .firecracker && machine.spec.driverSelection != nil
+        return (keepsMemory ? .suspend : .cold, machine.status.phase == .running ? obstacle : nil)
     }
 }
