@@ -14,20 +14,20 @@ import Testing
             try check("chmod") { chmod(own, 0o777) }
             let script = """
                 echo $$ /* /proc/*; pwd
-                for path in /new /view/new /work/new; do touch $path 2>&- && echo $path; done
-                cp /bin/busybox /work/; chmod +x /work/busybox; /work/busybox true 2>&- || echo noexec
+                for path in /new /view/new /write/new; do touch $path 2>&- && echo $path; done
+                cp /bin/busybox /write/; chmod +x /write/busybox; /write/busybox true 2>&- || echo noexec
                 """
             var request = try fixture.script("jailed", "")
             request.arguments = ["/bin/busybox", "sh", "-c", script]
-            request.workingDirectory = "/work"
+            request.workingDirectory = "/write"
             request.jail = Jail(mounts: [
                 .init("/bin/busybox"), .init("/missing"), .init(own, at: "/view"),
-                .init(own, at: "/work", isWritable: true),
+                .init(own, at: "/write", isWritable: true),
             ])
             _ = try await fixture.client.spawn(request)
             _ = try await fixture.client.waitForExit("jailed")
-            let seen = "1 /bin /dev /proc /view /work /proc/1 /proc/self /proc/thread-self"
-            #expect(try fixture.output("jailed") == "\(seen)\n/work\n/work/new\nnoexec\n")
+            let seen = "1 /bin /dev /proc /view /write /proc/1 /proc/self /proc/thread-self"
+            #expect(try fixture.output("jailed") == "\(seen)\n/write\n/write/new\nnoexec\n")
             #expect(try !readText("/proc/self/mounts").contains("jail /"))
         }
     }

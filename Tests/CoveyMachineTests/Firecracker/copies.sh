@@ -7,10 +7,7 @@ export COVEY_MACHINE_DRIVER=auto COVEY_MACHINE_MEMORY=128M
 file_system=$(cat /payload/variant)
 
 directory() { echo "$root/vms/$(covey vm inspect "$1" -o json | jq -r .metadata.id)"; }
-is_from_template() { has_status "$1" '[.driver, any(.timeline[]; .stage == "template")] | join(" ")' 'firecracker true'; }
 uptime_of() { guest "$1" 'cut -d . -f 1 /proc/uptime'; }
-# What the guest's disk has, and not its page cache.
-on_disk() { guest "$1" "sync; echo 3 >/proc/sys/vm/drop_caches; cat $2"; }
 
 has_host_time() {
     local seen

@@ -29,6 +29,9 @@ status() { covey vm inspect "$1" -o json | jq -r ".status | $2"; }
 has_status() { same "$3" "$(status "$1" "$2")"; }
 guest() { covey exec "$1" -- sh -ec "$2"; }
 boot_id() { guest "$1" 'cat /proc/sys/kernel/random/boot_id'; }
+is_from_template() { has_status "$1" '[.driver, any(.timeline[]; .stage == "template")] | join(" ")' 'firecracker true'; }
+# What the guest's disk has, and not its page cache.
+on_disk() { guest "$1" "sync; echo 3 >/proc/sys/vm/drop_caches; cat $2"; }
 
 start_daemon() {
     rm -f $root/covey.sock

@@ -6,12 +6,7 @@ import Testing
 struct LongFirecrackerTests {
     @Test("an OCI image with a network and a volume goes through the whole lifecycle")
     func lifecycle() async throws {
-        try await NestedKVM.expectSuccess(of: "lifecycle.sh") { host in
-            let archive = "\(host.folder)/nginx.tar"
-            let nginx = "\(Programs.checkout)/.build/nginx/usr/sbin/nginx"
-            try await SoftwareScope.build(["\(NestedKVM.scripts)/nginx-image.sh", nginx, archive])
-            try await host.succeed("image", "import", archive, "nginx")
-        }
+        try await NestedKVM.expectSuccess(of: "lifecycle.sh", prepare: importNginx)
     }
 }
 
@@ -67,6 +62,46 @@ struct LongFirecrackerBenchmarkTests {
                 host.programs.kernelPackage, "\(host.folder)/payload")
         }
     }
+}
+
+@Suite("Other features on Firecracker", .tags(.machine))
+struct LongFirecrackerFeatureTests {
+    @Test("disk limits and several CPUs survive templates and forks, and Docker's CLI and MCP work")
+    func features() async throws {
+        try await NestedKVM.expectSuccess(of: "features.sh") { host in
+            try await importNginx(host)
+            try await addProgram("\(try await DockerClients.prefix())/bin/docker", to: host)
+        }
+    }
+}
+
+@Suite("Firecracker in a cluster", .tags(.machine))
+struct LongFirecrackerClusterTests {
+    @Test("a VM and a snapshot keep their memory and disks through a migration and a drain")
+    func moves() async throws {
+        try await NestedKVM.expectSuccess(of: "cluster.sh") { try await addProgram("etcd", to: $0) }
+    }
+}
+
+@Suite("systemd on Firecracker", .tags(.machine))
+struct LongFirecrackerSystemdTests {
+    @Test("Debian starts from a template and is forked, and its reboot and power-off differ")
+    func debian() async throws {
+        try await NestedKVM.expectSuccess(of: "systemd.sh") { host in
+            try await host.succeed("image", "build", "debian", limit: .seconds(600))
+        }
+    }
+}
+
+private func addProgram(_ program: String, to host: TestHost) async throws {
+    try await runScript(#"install -D -t "$2/payload/bin" "$(command -v "$1")""#, program, host.folder)
+}
+
+private func importNginx(_ host: TestHost) async throws {
+    let archive = "\(host.folder)/nginx.tar"
+    let nginx = "\(Programs.checkout)/.build/nginx/usr/sbin/nginx"
+    try await SoftwareScope.build(["\(NestedKVM.scripts)/nginx-image.sh", nginx, archive])
+    try await host.succeed("image", "import", archive, "nginx")
 }
 
 private func expectCopies(on fileSystem: String) async throws {

@@ -42,15 +42,19 @@ struct LongDockerAPITests {
 }
 
 /// Runs a Python module of the directory `Docker` against a new daemon, whose mirror of Docker Hub is on loopback.
-private enum DockerClients {
+enum DockerClients {
     private static let scripts = "\(Programs.checkout)/Tests/CoveyMachineTests/Docker"
 
-    static func run(_ module: String, isLong: Bool = true) async throws {
+    /// The directory that has their `bin` and `libexec`.
+    static func prefix() async throws -> String {
         let packages = ["docker-cli", "docker-compose", "docker-buildx"]
-        let clients =
-            try await RunCache.persistent("docker-clients", recipe: "\(packages)") {
-                try await SoftwareScope.build(["\(Programs.checkout)/scripts/debian13", "fetch", $0] + packages)
-            } + "/root/usr"
+        return try await RunCache.persistent("docker-clients", recipe: "\(packages)") {
+            try await SoftwareScope.build(["\(Programs.checkout)/scripts/debian13", "fetch", $0] + packages)
+        } + "/root/usr"
+    }
+
+    static func run(_ module: String, isLong: Bool = true) async throws {
+        let clients = try await prefix()
         let (fixtures, software) = isLong ? try await (fixtures(), SoftwareScope.root()) : ("", "")
         try await TestNetwork.with { network in
             let registry = try await TestRegistry(in: network)
