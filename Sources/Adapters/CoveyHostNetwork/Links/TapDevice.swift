@@ -47,6 +47,7 @@ enum TapDevice {
         defer {
             close(descriptor)
             let deadline = ContinuousClock.now + releaseLimit
+            // On a thread of the network's blocking pool.
             while (try? netlink.link(named: name))?.hasCarrier == true, ContinuousClock.now < deadline { usleep(1000) }
         }
         try body(descriptor)
