@@ -47,7 +47,8 @@ enum TapDevice {
         defer {
             close(descriptor)
             let deadline = ContinuousClock.now + releaseLimit
-            // On a thread of the network's blocking pool.
+            // This thread is of the network's blocking pool. The query fails for a tap that is gone, which ends the wait.
+            // After another failure or the deadline, the next user of the tap reports that it is busy.
             while (try? netlink.link(named: name))?.hasCarrier == true, ContinuousClock.now < deadline { usleep(1000) }
         }
         try body(descriptor)
