@@ -145,7 +145,8 @@ class Run:
             if kind == "operations":
                 self.names[kind] = items[0]["metadata"]["id"]
         for label in self.operations:
-            if label.startswith("GET") and label.count("/") == 3 and label.endswith("}"):
+            # A backup needs a store, which this daemon lacks.
+            if label.startswith("GET") and label.count("/") == 3 and label.endswith("}") and "/backup" not in label:
                 self.succeed(label)
 
     def fuzz(self, operation):
