@@ -148,7 +148,7 @@ let adapters: [Target] = [
     module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
     module("CoveyDNS", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
     module("CoveyRestic", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
-    module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem"]),
+    module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
 ]
 
 let behaviour: [Target] = [
@@ -196,7 +196,7 @@ let surfaces: [Target] = [
 ]
 
 let frontEnds: [Target] = [
-    module("CoveyBuild", ["CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
+    module("CoveyBuild", ["CoveyArchive", "CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
     module(
         "CoveyDocker",
         [
@@ -214,7 +214,7 @@ let frontEnds: [Target] = [
         "CoveyCLI",
         [
             "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyConfiguration", "CoveyModel", "CoveyStacks", "CoveySystem",
-            "CoveyBuild", "CoveyHTTP", "CoveyMCP", "CoveyPKI", argumentParser, crypto, subprocess,
+            "CoveyBuild", "CoveyDocker", "CoveyHTTP", "CoveyMCP", "CoveyPKI", argumentParser, crypto, subprocess,
         ]),
 ]
 

@@ -21,7 +21,8 @@ private final class MadeUpLayers: LayeredImages {
     init(_ fill: @escaping @Sendable (String) throws -> Void) { self.fill = fill }
 
     func pull(
-        _ pull: RegistryPull, into folder: String, progress: @escaping ProgressHandler
+        _ pull: RegistryPull, into folder: String, unless hasDisk: @Sendable (String) async throws -> Bool,
+        progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage {
         try fill(folder)
         let origin = ImageOrigin(
@@ -38,7 +39,7 @@ private final class MadeUpLayers: LayeredImages {
     ) async throws { throw CoveyError(.unsupported, "no archives here") }
 
     func take(
-        archive path: String, name: String, into folder: String, progress: @escaping ProgressHandler
+        archive path: String, name: String, known: Set<String>, into folder: String, progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage? { nil }
 
     func take(layer path: String, configuration: String, into folder: String, progress: @escaping ProgressHandler)

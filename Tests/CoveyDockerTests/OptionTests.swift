@@ -6,14 +6,11 @@ import Testing
 
 /// The request for a container of an image with an entrypoint, a port and a volume.
 func translate(_ json: String) throws -> ContainerRequest {
-    var image = Image(
-        metadata: Metadata(
-            id: ImageID(high: 1, low: 1), name: "app:latest", tenant: "default", createdAt: Timestamp(milliseconds: 0)),
-        spec: ImageSpec(source: .builtIn), status: ImageStatus(state: .ready))
-    image.status.configuration = ImageConfiguration(entrypoint: ["entry"], command: ["serve"])
-    (image.status.configuration.exposedPorts, image.status.configuration.volumes) = (["80/tcp"], ["/data/"])
+    var image = ImageConfiguration(entrypoint: ["entry"], command: ["serve"])
+    image.exposedPorts = ["80/tcp"]
+    image.volumes = ["/data/"]
     return try ContainerRequest(
-        Fields(json: Array(json.utf8)), image: image,
+        Fields(json: Array(json.utf8)), image: image, named: "app:latest", id: "",
         settings: DockerSettings(socket: "/s", group: nil, memory: .gibibytes(1)))
 }
 
@@ -32,7 +29,7 @@ func translate(_ json: String) throws -> ContainerRequest {
     @Test(
         "what a VM cannot do is refused by name, with an alternative",
         arguments: [
-            (#""PidMode": "host""#, "PidMode=host"), (#""NetworkMode": "container:a""#, "NetworkMode"),
+            (#""PidMode": "host""#, "PidMode=host"), (#""NetworkMode": "host""#, "NetworkMode"),
             (#""Devices": [{}]"#, "Devices"),
             (#""FutureOption": 1"#, "FutureOption"), (#""Binds": ["/a:/b:rshared"]"#, "rshared"),
             (#""LogConfig": {"Type": "syslog"}"#, "syslog"),
@@ -64,6 +61,14 @@ func translate(_ json: String) throws -> ContainerRequest {
         #expect(vm.ports.map(\.description) == ["127.0.0.1:5353:53/udp", "0.0.0.0:0:80"])
         #expect(vm.cpus == 2 && vm.cpuLimit?.millis == 1500)
         #expect(vm.environment == ["KEY": "hunter2"] && vm.annotations?["docker"]?.contains("hunter2") == false)
+    }
+
+    @Test("an oversized list is refused before it is decoded")
+    func oversized() {
+        let error = #expect(throws: CoveyError.self) {
+            try translate(#"{"Env": ["# + String(repeating: "1,", count: 20_000))
+        }
+        #expect(error?.message.contains("16384 values") == true)
     }
 
     @Test("filters come in two forms, all labels must match, and an unknown filter is refused")

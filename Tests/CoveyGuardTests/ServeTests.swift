@@ -100,7 +100,7 @@ import Testing
             let request = try Self.script(
                 fixture,
                 """
-                touch /mnt/x 2>/dev/null || echo refused; mount -o remount,bind,rw /mnt 2>/dev/null || echo refused
+                mkdir /mnt/x 2>/dev/null || echo refused; mount -o remount,bind,rw /mnt 2>/dev/null || echo refused
                 cat /mnt/own
                 """, readOnly: true)
             _ = try await fixture.client.spawn(request)

@@ -83,6 +83,10 @@ final class ChannelSession: GuestSession {
 
     func goOn(_ news: GuestGoingOn) async throws { _ = try await core.perform(.goOn(news), within: .seconds(30)) }
 
+    func perform(_ request: GuestRequest, within limit: Duration) async throws {
+        _ = try await core.perform(request, within: limit)
+    }
+
     func listen(_ isListening: Bool) { core.listen(isListening) }
 
     func close() async { core.end(nil) }

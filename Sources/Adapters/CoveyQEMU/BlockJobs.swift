@@ -109,7 +109,8 @@ extension QMPClient {
         let nodes = try await list("query-named-block-nodes", .object(["flat": .bool(true)]))
         for device in try await list("query-block") {
             guard let path = device["qdev"]?.text, let medium = device["inserted"],
-                let top = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole
+                let top = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole,
+                !top.hasPrefix(QEMUMachine.closedNode)
             else { continue }
             let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
             let serial = try await execute(

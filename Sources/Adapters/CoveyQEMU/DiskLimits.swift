@@ -57,7 +57,7 @@ struct DiskLimits: Sendable {
         ]
     }
 
-    private func limitDevice(of node: String, to limit: TrafficLimit) async throws {
+    func limitDevice(of node: String, to limit: TrafficLimit) async throws {
         var arguments = Self.rates(limit).mapValues(JSONValue.integer)
         arguments["id"] = .string(QEMUCommandLine.backend(node))
         try await client.execute("block_set_io_throttle", .object(arguments))

@@ -53,6 +53,9 @@ struct LaunchFiles: Sendable {
         }
         pass(try VMMFiles.listen(plan.controlSocket, undo), numbers.control)
         pass(try VMMFiles.listen(plan.guestSocket, undo), numbers.guest)
+        if let number = numbers.sharing {
+            pass(try VMMFiles.listen(LaunchPlan.sharingSocket(in: plan.runFolder), undo), number)
+        }
         undo.add { try removeFile(plan.errorLog) }
         try check("mkfifo", plan.consoleInput) { mkfifo(plan.consoleInput, 0o600) }
         undo.add { try removeFile(plan.consoleInput) }

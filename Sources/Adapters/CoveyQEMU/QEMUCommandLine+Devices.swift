@@ -79,7 +79,10 @@ extension QEMUCommandLine {
     /// The shared folders, after everything else: no device changes its place for them.
     var shares: [String] {
         zip(plan.shares, numbers.shares).enumerated().flatMap { index, pair in
-            let device = ["-device", "vhost-user-fs-device,chardev=share\(index),tag=\(escaped(pair.0.tag))"]
+            // Eight functions each of the device numbers from 0x10, which follow the ports'.
+            let onPCI = "vhost-user-fs-pci,bus=pcie.0,multifunction=on,addr=1\(index / 8).\(index % 8)"
+            let kind = Self.hasSharesOnPCI(plan) ? onPCI : "vhost-user-fs-device"
+            let device = ["-device", "\(kind),chardev=share\(index),tag=\(escaped(pair.0.tag))"]
             return ["-chardev", "socket,id=share\(index),fd=\(pair.1)"] + (index < plan.shareSlots ? [] : device)
         }
     }
@@ -96,8 +99,11 @@ extension QEMUCommandLine {
 
     /// The virtio-mmio places that a plan cannot do without: the channel and the source of entropy are two.
     static func neededDevices(_ plan: LaunchPlan) -> Int {
-        plan.disks.count { $0.slot == nil } + plan.interfaces.count + plan.shares.count + 2
+        plan.disks.count { $0.slot == nil } + plan.interfaces.count + (hasSharesOnPCI(plan) ? 0 : plan.shares.count) + 2
     }
+
+    /// More shares than a boot template takes would use up the virtio-mmio places.
+    private static func hasSharesOnPCI(_ plan: LaunchPlan) -> Bool { plan.slots > 0 && plan.shares.count > plan.slots }
 
     /// What the guest gives back memory by, where a place is left: QEMU punches holes into the memory's file. Nothing ever
     /// takes memory by it that the guest uses.

@@ -32,6 +32,8 @@ struct DescriptorNumbers: Hashable, Sendable {
     var consoleKeeper: Int32
     /// The connections to those who serve the shared folders, in the plan's order.
     var shares: [Int32]
+    /// The second listening control socket, if other VMs may join.
+    var sharing: Int32?
 
     /// The guest memory's, in every VMM.
     static let memory: Int32 = 10
@@ -54,6 +56,7 @@ struct DescriptorNumbers: Hashable, Sendable {
         consoleKeeper = number()
         interfaces = plan.interfaces.map { _ in number() }
         shares = plan.shares.map { _ in number() }
+        sharing = plan.acceptsMembers ? number() : nil
     }
 }
 
@@ -78,7 +81,7 @@ struct QEMUCommandLine: Sendable {
     /// The program and its arguments.
     var arguments: [String] {
         [binary] + identity + machine + memory + kernel + console + control + guestChannel + entropy + ports + disks
-            + interfaces + shares + balloon + incoming
+            + interfaces + shares + balloon + incoming + sharingControl
             + ["-trace", "enable=\(Recollection.traceEvent)", "-sandbox", Self.sandbox]
     }
 
@@ -138,6 +141,8 @@ struct QEMUCommandLine: Sendable {
         var arguments = ["quiet", "reboot=t", "panic=-1", "console=ttyS0"]
         // Without the second a guest ignores what is plugged into a port.
         arguments.append(plan.slots > 0 ? "pcie_ports=native" : "pci=off")
+        // A bridge that is plugged into a port needs a bus number behind it.
+        if plan.slots > 0 { arguments.append("pci=assign-busses,hpbussize=2") }
         switch plan.accelerator {
         // A restored guest's watchdog takes the jump against kvm-clock for an unstable TSC.
         case .kvm: arguments.append("tsc=nowatchdog")
@@ -181,6 +186,13 @@ struct QEMUCommandLine: Sendable {
         [
             "-chardev", "socket,id=control,fd=\(numbers.control),server=on,wait=off",
             "-mon", "chardev=control,mode=control",
+        ]
+    }
+
+    private var sharingControl: [String] {
+        guard let number = numbers.sharing else { return [] }
+        return [
+            "-chardev", "socket,id=sharing,fd=\(number),server=on,wait=off", "-mon", "chardev=sharing,mode=control",
         ]
     }
 

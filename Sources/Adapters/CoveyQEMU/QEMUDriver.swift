@@ -54,7 +54,9 @@ package struct QEMUDriver: VMMDriver {
         try await facts().accelerator(wanted: wanted)
     }
 
-    package func adopt(_ handle: MachineHandle) async throws -> any RunningVMM {
+    package func adopt(_ handle: MachineHandle) async throws -> any RunningVMM { try await connect(handle) }
+
+    func connect(_ handle: MachineHandle) async throws -> QEMUMachine {
         let process = try await processes.find(handle.processName)
         guard let process, process.identity == handle.process, process.end == nil else {
             throw CoveyError(.notFound, "QEMU process \(handle.process.pid) of \(handle.processName) is gone")

@@ -50,8 +50,13 @@ extension QEMUMachine: PluggingVMM {
     }
 
     package func unplug(slot: Int) async throws {
-        let device = QEMUCommandLine.device(QEMUCommandLine.node(slot: slot))
-        try await withDeadline(Self.unplugLimit, "waiting for the guest to release the disk in slot \(slot)") {
+        try await awaitRelease(of: QEMUCommandLine.device(QEMUCommandLine.node(slot: slot)), "the disk in slot \(slot)")
+        try await close(slot)
+    }
+
+    /// Waits until the guest has turned off a device's port.
+    func awaitRelease(of device: String, _ what: String) async throws {
+        try await withDeadline(Self.unplugLimit, "waiting for the guest to release \(what)") {
             let start = ContinuousClock.now
             var isAsked = false
             // Looked at and not listened for: a daemon that comes later has missed the event.
@@ -63,7 +68,6 @@ extension QEMUMachine: PluggingVMM {
                 try await Task.sleep(for: Self.pause)
             }
         }
-        try await close(slot)
     }
 
     package func limit(slot: Int, to limit: TrafficLimit?) async throws {
@@ -87,13 +91,13 @@ extension QEMUMachine: PluggingVMM {
     }
 
     /// Presses the port's button. One that was pressed already is refused, and one that is just going is gone.
-    private func askToLetGo(_ device: String) async throws {
+    func askToLetGo(_ device: String) async throws {
         do {
             try await client.execute("device_del", .object(["id": .string(device)]))
         } catch let error as CoveyError where error.code == .failure {}
     }
 
-    private func hasDevice(_ device: String) async throws -> Bool {
+    func hasDevice(_ device: String) async throws -> Bool {
         let found = try await client.execute("qom-list", .object(["path": .string("/machine/peripheral")]))
         guard case .array(let devices) = found else { return false }
         return devices.contains { $0["name"]?.text == device }

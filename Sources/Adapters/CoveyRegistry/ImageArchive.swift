@@ -4,6 +4,9 @@ internal import FoundationEssentials
 
 /// An image in one tar: an OCI layout, or what `docker save` writes. Its files go into the blob store by their content.
 ///
+/// What `docker save` writes has two extensions, for builds: layers that are stored already may be left out, and a blob of
+/// unknown size may come as consecutive files `blobs/piece`, the last of them empty.
+///
 /// Sources: OCI image specification, image-layout.md; docker, image specification 1.2. Belongs to one thread; blocks.
 struct ImageArchive {
     private struct Index: Decodable {
@@ -31,18 +34,21 @@ struct ImageArchive {
 
     private static let layoutIndex = "index.json"
     private static let savedIndex = "manifest.json"
+    private static let piece = "blobs/piece"
     private static let mostFiles = 10_000
     private static let referenceKeys = ["io.containerd.image.name", "org.opencontainers.image.ref.name"]
 
     let blobs: BlobStore
     let settings: RegistrySettings
     let name: String
+    let known: Set<String>
     private var files: [String: (digest: ContentDigest, size: Int64)] = [:]
     private var links: [String: String] = [:]
     /// All blobs that were taken in and marked.
     private(set) var taken: [ContentDigest] = []
 
-    init(blobs: BlobStore, settings: RegistrySettings, name: String) {
+    init(blobs: BlobStore, settings: RegistrySettings, name: String, known: Set<String> = []) {
+        self.known = known
         self.blobs = blobs
         self.settings = settings
         self.name = name
@@ -63,7 +69,7 @@ struct ImageArchive {
             try cancellation.check()
             count += 1
             let path = key(entry.path)
-            if path == layoutIndex || path == savedIndex || path == "oci-layout" { return true }
+            if path == piece || path == layoutIndex || path == savedIndex || path == "oci-layout" { return true }
             // Both kinds have nothing but blobs, folders named by digests, and the indexes.
             let first = path.prefix { $0 != "/" }
             let isBlob =
@@ -83,20 +89,27 @@ struct ImageArchive {
             let path = ImageArchive.key(entry.path)
             switch entry.kind {
             case .file:
-                guard files.count < ImageArchive.mostFiles else { throw corrupt("contains too many files") }
+                guard taken.count < ImageArchive.mostFiles else { throw corrupt("contains too many files") }
                 let blob = try blobs.take(limit: left, cancellation) { add in
-                    guard entry.size > 0 else { return }
-                    var end: Int64 = 0
-                    try archive.content { offset, bytes in
-                        guard offset == end else { throw corrupt("has a sparse file") }
-                        end += Int64(bytes.count)
-                        try add(bytes)
-                        progress(archive.consumed)
+                    var size = entry.size
+                    while size > 0 {
+                        var end: Int64 = 0
+                        try archive.content { offset, bytes in
+                            guard offset == end else { throw corrupt("has a sparse file") }
+                            end += Int64(bytes.count)
+                            try add(bytes)
+                            progress(archive.consumed)
+                        }
+                        guard path == Self.piece else { return }
+                        guard let next = try archive.next(attributeLimit: 1 << 16), Self.key(next.path) == path else {
+                            throw corrupt("ends within a blob")
+                        }
+                        size = next.size
                     }
                 }
                 taken.append(blob.digest)
                 left -= blob.size
-                files[path] = (blob.digest, blob.size)
+                files[path == Self.piece ? "blobs/sha256/\(blob.digest.hex)" : path] = (blob.digest, blob.size)
             case .symbolicLink(let target): links[path] = ImageArchive.resolve(target, from: path)
             case .hardLink(let target): links[path] = ImageArchive.key(target)
             case .folder, .device, .pipe: continue
@@ -105,7 +118,7 @@ struct ImageArchive {
     }
 
     /// The image for a platform. Errors: ``ErrorCode/corrupt``, ``ErrorCode/unsupported``.
-    func image(_ platform: Platform) throws -> Found {
+    mutating func image(_ platform: Platform) throws -> Found {
         if files[ImageArchive.layoutIndex] != nil { return try layout(platform) }
         if files[ImageArchive.savedIndex] != nil { return try saved() }
         throw corrupt("contains no image")
@@ -136,7 +149,7 @@ struct ImageArchive {
         throw corrupt("has a nested index")
     }
 
-    private func saved() throws -> Found {
+    private mutating func saved() throws -> Found {
         let bytes = try document(ImageArchive.savedIndex)
         let images = try decode([SavedImage].self, bytes, ImageArchive.savedIndex)
         guard let image = images.first, images.count == 1 else {
@@ -144,6 +157,7 @@ struct ImageArchive {
                 .unsupported, "\(name) contains \(images.count) images", remedy: "save one image into each archive")
         }
         guard image.layers.count <= Manifest.longestList else { throw corrupt("lists too many layers") }
+        for path in image.layers where find(path) == nil { try takeStored(path) }
         func descriptor(_ path: String, _ type: String) throws -> Descriptor {
             guard let file = find(path) else { throw corrupt("lacks \(path)") }
             return Descriptor(mediaType: type, digest: file.digest, size: file.size)
@@ -151,9 +165,27 @@ struct ImageArchive {
         // Docker writes no manifest: this is the one that a registry would have been given.
         let manifest = ImageManifestV2(
             config: try descriptor(image.configuration, MediaType.dockerConfiguration),
-            layers: try image.layers.map { try descriptor($0, MediaType.dockerLayer) })
+            layers: try image.layers.map { try descriptor($0, layerType(of: $0)) })
         let written = try SynthesisedManifest(manifest).bytes()
         return Found(manifest: written, reference: image.tags?.first)
+    }
+
+    private mutating func takeStored(_ path: String) throws {
+        guard let digest = ContentDigest(hex: String(path.trimmingPrefix("blobs/sha256/"))), known.contains("\(digest)")
+        else { return }
+        blobs.mark([digest])
+        taken.append(digest)
+        // In a cluster, only the node that has fetched an image has its blobs.
+        guard fileExists(blobs.path(digest)) else { return }
+        files[path] = (digest, try FileFacts(blobs.path(digest)).size)
+    }
+
+    private func layerType(of path: String) throws -> String {
+        guard let digest = find(path)?.digest else { return MediaType.dockerLayer }
+        let file = try openFile(blobs.path(digest), .readOnly)
+        let magic = try readSome(file.raw, limit: 4) ?? []
+        if magic == [0x28, 0xB5, 0x2F, 0xFD] { return MediaType.layerZstd }
+        return magic.starts(with: [0x1F, 0x8B]) ? MediaType.dockerLayerGzip : MediaType.dockerLayer
     }
 
     private func find(_ path: String) -> (digest: ContentDigest, size: Int64)? {

@@ -7,14 +7,15 @@ internal import Synchronization
 
 extension RegistryImages {
     package func take(
-        archive path: String, name: String, into folder: String, progress: @escaping ProgressHandler
+        archive path: String, name: String, known: Set<String> = [], into folder: String,
+        progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage? {
         let isImage = try await pool.run { cancellation in try ImageArchive.isImage(path, name: name, cancellation) }
         guard isImage else { return nil }
         let platform = Platform.of(settings.architecture)
         let (found, taken) = try await pool.run { [blobs, settings] cancellation in
             let total = try FileFacts(path).size
-            var archive = ImageArchive(blobs: blobs, settings: settings, name: name)
+            var archive = ImageArchive(blobs: blobs, settings: settings, name: name, known: known)
             do {
                 try archive.read(path, cancellation) { progress("archive", $0, total, "bytes") }
                 progress("archive", total, total, "bytes")

@@ -13,7 +13,9 @@ extension RegistryImages {
         let (files, manifest) = try await pool.run { _ in
             (try settings.authorities(for: reference.registry), try readFile(blobs.path(first), limit: Manifest.limit))
         }
-        try await HTTPSession.with(limits: settings.transfer, trusting: files, proxies: settings.proxies) { session in
+        var limits = settings.transfer
+        limits.commit = .seconds(600)
+        try await HTTPSession.with(limits: limits, trusting: files, proxies: settings.proxies) { session in
             let endpoint = try RegistryRepository.endpoint(
                 reference.registry, plainHTTP: target.plainHTTP, credentials: credentials, reach: target.reach,
                 settings: settings, session: session)

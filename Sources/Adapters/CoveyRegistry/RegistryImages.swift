@@ -21,7 +21,9 @@ package struct RegistryImages: LayeredImages {
     }
 
     package func pull(
-        _ pull: RegistryPull, into folder: String, progress: @escaping ProgressHandler
+        _ pull: RegistryPull, into folder: String,
+        unless hasDisk: @Sendable (String) async throws -> Bool = { _ in false },
+        progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage {
         let reference = try ImageReference(pull.reference)
         let (access, files) = try await pool.run { @Sendable () throws in
@@ -38,7 +40,8 @@ package struct RegistryImages: LayeredImages {
                 session: session)
             let platform = Platform.of(settings.architecture)
             let found = try await repository.image(platform)
-            return try await fetch(found, of: repository, platform, into: folder, progress)
+            let target = try await hasDisk(found.digest.description) ? nil : folder
+            return try await fetch(found, of: repository, platform, into: target, progress)
         }
     }
 
@@ -60,7 +63,7 @@ package struct RegistryImages: LayeredImages {
     // MARK: fetching
 
     private func fetch(
-        _ found: FoundManifest, of repository: RegistryRepository, _ platform: Platform, into folder: String,
+        _ found: FoundManifest, of repository: RegistryRepository, _ platform: Platform, into folder: String?,
         _ progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage {
         let manifest = found.manifest
@@ -77,9 +80,9 @@ package struct RegistryImages: LayeredImages {
         }
     }
 
-    /// Reads the configuration, which is there, and unpacks the layers as `bring` brings them.
+    /// Reads the configuration, which is there, and unpacks the layers as `bring` brings them, if there is a folder.
     func unpack(
-        _ found: FoundManifest, reference: String, _ platform: Platform, into folder: String, _ hold: BlobHold,
+        _ found: FoundManifest, reference: String, _ platform: Platform, into folder: String?, _ hold: BlobHold,
         _ progress: @escaping ProgressHandler,
         bring: @escaping @Sendable (Descriptor, @escaping BlobTransfer.Progress) async throws -> Void
     ) async throws -> UnpackedImage {
@@ -88,11 +91,18 @@ package struct RegistryImages: LayeredImages {
         let bytes = try await pool.run { @Sendable () throws in try readFile(path, limit: Manifest.limit) }
         let document = try ConfigurationDocument.read(bytes, platform: platform, layers: manifest.layers.count)
         let programs = try document.programs()
-        try await unpack(manifest.layers, diffIDs: try document.rootfs.diffIDs(), into: folder, progress, bring: bring)
-        let origin = ImageOrigin(
+        if let folder {
+            try await unpack(
+                manifest.layers, diffIDs: try document.rootfs.diffIDs(), into: folder, progress, bring: bring)
+        } else {
+            // A caller proves its access to the layers all the same.
+            for layer in manifest.layers { try await bring(layer) { progress(layer.digest.name, $0, $1, "bytes") } }
+        }
+        var origin = ImageOrigin(
             reference: reference, manifestDigest: found.digest.description,
             configurationDigest: manifest.config.digest.description, layers: manifest.layers.map(\.model),
             history: document.steps)
+        origin.indexDigest = found.index?.description
         return UnpackedImage(origin: origin, configuration: programs, hold: hold)
     }
 

@@ -24,6 +24,32 @@ package struct SubordinateFiles: Hashable, Sendable {
     /// What a guest's groups are on the host. Blocks.
     package func groups(of user: UInt32, with group: UInt32) throws -> [IDRange] { try ranges(user, group, groups) }
 
+    /// A share with its ids. Blocks.
+    func served(_ folder: SharedFolder) throws -> ServedFolder {
+        let users = try users(of: folder.uid)
+        let groups = try groups(of: folder.uid, with: folder.gid)
+        return ServedFolder(
+            path: folder.hostPath, readOnly: folder.readOnly, users: folder.bind ? Self.keepingOwn(users) : users,
+            groups: folder.bind ? Self.keepingOwn(groups) : groups)
+    }
+
+    /// A mapping in which the user's id is the same in the guest. Root gets the subordinate id that it displaces, or the
+    /// last one. Without subordinate ids, root stays the user.
+    static func keepingOwn(_ ranges: [IDRange]) -> [IDRange] {
+        guard let own = ranges.first?.outside, own != 0, let last = ranges.dropFirst().last else { return ranges }
+        let displaced = min(own, last.inside + last.count - 1)
+        let rest = ranges.dropFirst().flatMap { range -> [IDRange] in
+            guard (range.inside..<range.inside + range.count).contains(displaced) else { return [range] }
+            let before = displaced - range.inside
+            return [
+                IDRange(inside: 0, outside: range.outside + before, count: 1),
+                IDRange(inside: range.inside, outside: range.outside, count: before),
+                IDRange(inside: displaced + 1, outside: range.outside + before + 1, count: range.count - before - 1),
+            ]
+        }
+        return [IDRange(inside: own, outside: own, count: 1)] + rest.filter { $0.count > 0 }
+    }
+
     private func ranges(_ user: UInt32, _ first: UInt32, _ file: String) throws -> [IDRange] {
         if user == 0 { return [IDRange(inside: 0, outside: 0, count: .max)] }
         let text = fileExists(file) ? String(decoding: try readFile(file, limit: 16 << 20), as: UTF8.self) : ""

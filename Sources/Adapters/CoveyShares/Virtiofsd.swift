@@ -16,8 +16,8 @@ package struct Virtiofsd: FolderServer {
 
     private let supervisor: any ProcessSupervisor
     private let programs: [String]
-    private let users: SubordinateFiles
-    private let pool = BlockingPool("covey-shares")
+    let users: SubordinateFiles
+    let pool = BlockingPool("covey-shares")
 
     /// Makes a server.
     ///
@@ -52,9 +52,7 @@ package struct Virtiofsd: FolderServer {
             VirtiofsdFlavor(versionOutput: try ProgramOutput(of: [program, "--version"]).text)
         }
         let (listener, served) = try await pool.run { [users] in
-            let served = ServedFolder(
-                path: folder.hostPath, readOnly: folder.readOnly, users: try users.users(of: folder.uid),
-                groups: try users.groups(of: folder.uid, with: folder.gid))
+            let served = try users.served(folder)
             return (SharedDescriptor(try Virtiofsd.listen(plan.socket)), served)
         }
         let request = Virtiofsd.request(plan, program: program, flavor, served, listener)
@@ -78,7 +76,9 @@ package struct Virtiofsd: FolderServer {
         _ listener: SharedDescriptor
     ) -> SpawnRequest {
         var request = SpawnRequest(
-            name: plan.processName, arguments: [program, "--fd=\(socket)"] + flavor.options, user: plan.folder.uid,
+            name: plan.processName,
+            arguments: [program, "--fd=\(socket)"] + flavor.options + (plan.folder.bind ? flavor.uncached : []),
+            user: plan.folder.uid,
             groups: plan.folder.groups,
             descriptors: [PassedDescriptor(listener, as: socket)], errorLog: plan.errorLog,
             limits: ResourceLimits(memory: ByteCount(plan.memory.bytes + ByteCount.mebibytes(512).bytes), tasks: 64))

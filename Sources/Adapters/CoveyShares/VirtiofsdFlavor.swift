@@ -14,6 +14,9 @@ enum VirtiofsdFlavor: Sendable {
         self = versionOutput.split(separator: "\n").contains { $0.hasPrefix("virtiofsd version ") } ? .qemu : .rust
     }
 
+    /// More options, with which a guest never sees a file's old length. The Rust daemon has none that keeps shared mappings.
+    var uncached: [String] { self == .qemu ? ["-o", "timeout=0"] : [] }
+
     /// With the cache policy `auto`, attributes expire after a second and content is revalidated on open, so host and
     /// guest see each other's changes. Locks stay within the VM.
     var options: [String] {

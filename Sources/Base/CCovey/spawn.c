@@ -75,8 +75,8 @@ static int set_limits(const struct covey_spawn *request) {
 // First every source above all numbers in use, then each to its target: no order of dup2 alone serves every
 // permutation.
 static int place_descriptors(const struct covey_spawn *request) {
-    int above = 3, copies[64];
-    if (request->descriptor_count > 64) return EINVAL;
+    int above = 3, copies[128];
+    if (request->descriptor_count > 128) return EINVAL;
     for (size_t index = 0; index < request->descriptor_count; index++)
         if (request->targets[index] >= above) above = request->targets[index] + 1;
     for (size_t index = 0; index < request->descriptor_count; index++) {
@@ -132,24 +132,27 @@ static int is_file(int descriptor) {
     return syscall(SYS_fstat, descriptor, &facts) == 0 && S_ISREG(facts.st_mode);
 }
 
-// The folder, if the user's rights reach it and may list it; -1 with errno. Where the file system user is not root, the
+// The folder, if the user's rights reach it; -1 with errno. Where the file system user is not root, the
 // kernel takes all capabilities over files away for so long (capabilities(7)).
 static int open_folder(const struct covey_spawn *request) {
     syscall(SYS_setfsgid, request->group);
     syscall(SYS_setfsuid, request->user);
     int folder = (int)syscall(SYS_openat, AT_FDCWD, request->folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    int wanted = R_OK | X_OK;
     if (folder < 0 && errno == ENOTDIR) {
         int file = (int)syscall(SYS_openat, AT_FDCWD, request->folder, O_PATH | O_CLOEXEC);
         if (file >= 0 && is_file(file)) folder = file;
-        wanted = R_OK;
     }
-    int usable = folder < 0 ? -1 : (int)syscall(SYS_faccessat2, folder, "", wanted, AT_EMPTY_PATH | AT_EACCESS);
     int error = errno;
     syscall(SYS_setfsuid, 0);
     syscall(SYS_setfsgid, 0);
     errno = error;
-    return usable < 0 ? -1 : folder;
+    return folder;
+}
+
+// Whether the root of the user namespace may read the folder, which one of the user's subordinate ids may own.
+static int check_folder(int folder) {
+    CALL(SYS_faccessat2, folder, "", is_file(folder) ? R_OK : R_OK | X_OK, AT_EMPTY_PATH | AT_EACCESS);
+    return 0;
 }
 
 // Puts the folder into a mount namespace that belongs to the host's root: where that is copied into a user namespace, the
@@ -233,6 +236,20 @@ static int filter_calls(void) {
     return 0;
 }
 
+// A guest raises an inotify event by setting a file's time to the one that it has. In a read-only folder that succeeds
+// without effect.
+static int ignore_times(void) {
+    struct sock_filter code[] = {
+        FILTERED(nr),
+        ON_CALL(SYS_utimensat, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO),
+    };
+    struct sock_fprog program = {sizeof code / sizeof *code, code};
+    CALL(SYS_seccomp, SECCOMP_SET_MODE_FILTER, 0, &program);
+    return 0;
+}
+
 #define STAGE(name, call)                            \
     do {                                             \
         child->stage = COVEY_STAGE_##name;           \
@@ -265,6 +282,7 @@ static int enter(void *argument) {
         }
         STAGE(FOLDER_MOUNT, mount_folder(request, folder));
         STAGE(NAMESPACE, enter_namespace(request));
+        STAGE(FOLDER, check_folder(folder));
     }
     int is_jailed = (request->flags & COVEY_SPAWN_JAIL) != 0;
     if (is_jailed) STAGE(JAIL, covey_enter_jail(request->mounts));
@@ -277,6 +295,7 @@ static int enter(void *argument) {
     STAGE(SESSION, reset_signals());
     if (request->flags & COVEY_SPAWN_CONFINE) STAGE(PRIVILEGES, drop_privileges(request));
     if (request->flags & COVEY_SPAWN_SERVE) STAGE(PRIVILEGES, filter_calls());
+    if (request->folder_is_read_only) STAGE(PRIVILEGES, ignore_times());
     if (is_jailed && request->tap_channel >= 0) STAGE(TAPS, covey_delegate_taps(request->tap_channel));
     STAGE(EXEC, execute(request));
 fail:

@@ -22,9 +22,9 @@ package struct ServedFolder: Hashable, Sendable {
     package var path: String
     /// Whether it is only read.
     package var readOnly: Bool
-    /// The users; the first range begins with the namespace's root.
+    /// The users. The first range begins with the one whose rights find the folder.
     package var users: [IDRange]
-    /// The groups; the first range begins with the namespace's root.
+    /// The groups. The first range begins with that user's.
     package var groups: [IDRange]
 
     /// How many further groups who serves it can have.
@@ -51,7 +51,7 @@ package struct ServedFolder: Hashable, Sendable {
                 range.count > 0 && !range.inside.addingReportingOverflow(range.count).overflow
                     && !range.outside.addingReportingOverflow(range.count).overflow
             }
-            guard ranges.first?.inside == 0, ranges.count <= 340, fits else {
+            guard ranges.contains(where: { $0.inside == 0 }), ranges.count <= 340, fits else {
                 throw CoveyError(.invalid, "the user ID mapping of shared directory \(path) is invalid")
             }
         }

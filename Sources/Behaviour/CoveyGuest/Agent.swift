@@ -12,11 +12,21 @@ package enum Agent {
         if CommandLine.arguments.count > 1, CommandLine.arguments[1] == GuestStreamRequest.copyProgram {
             covey_ignore_broken_pipes()
             covey_raise_limits()
+            if case .unpack(_, let options) = CopyProgram.Task(CommandLine.arguments.dropFirst(2)),
+                options.isPlainArchive
+            {
+                attempt(CompressedInput.install)
+            }
             return CopyProgram.run(CommandLine.arguments.dropFirst(2))
         }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == FileServer.argument {
             covey_ignore_broken_pipes()
             return FileServer.main(defaultUser: CommandLine.arguments[2])
+        }
+        if CommandLine.arguments.count == 2, CommandLine.arguments[1] == KeeperCommand.argument {
+            covey_ignore_broken_pipes()
+            covey_raise_limits()
+            return KeeperProgram.main()
         }
         guard getpid() == 1 else {
             agentLog("this program must run as the first process of a VM")
@@ -25,11 +35,8 @@ package enum Agent {
         covey_ignore_broken_pipes()
         covey_raise_limits()
         let boot = MachineBoot.run()
-        let hello = GuestHello(
-            abilities: abilities, agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID,
-            kernelRelease: MachineBoot.kernelRelease, timings: boot.timings, problem: boot.problem)
         do throws(SystemError) {
-            try serve(hello, besideInit: nil)
+            try serve(hello(after: boot), on: MachineBoot.openChannel(), besideInit: nil)
         } catch {
             agentLog("\(error)")
         }
@@ -45,23 +52,40 @@ package enum Agent {
             abilities: abilities, agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID,
             kernelRelease: MachineBoot.kernelRelease, configured: true, ready: true)
         do throws(SystemError) {
-            try serve(hello, besideInit: configuration)
+            try serve(hello, on: MachineBoot.openChannel(), besideInit: configuration)
         } catch {
             agentLog("\(error)")
         }
     }
 
+    /// Serves as a member that has joined a kernel.
+    static func serve(member boot: MachineBoot, on channel: consuming FileDescriptor) {
+        do throws(SystemError) {
+            try serve(hello(after: boot), on: channel, besideInit: nil)
+        } catch {
+            agentLog("\(error)")
+        }
+    }
+
+    private static func hello(after boot: MachineBoot) -> GuestHello {
+        GuestHello(
+            abilities: abilities, agentVersion: CoveyVersion.current, bootID: MachineBoot.bootID,
+            kernelRelease: MachineBoot.kernelRelease, timings: boot.timings, problem: boot.problem)
+    }
+
     private static let abilities: GuestAbilities = [
         .exec, .terminal, .clock, .shutdown, .imageInit, .mounts, .shares, .network, .figures,
         .certificates, .readiness, .copy, .dial, .shell, .growth, .identity, .files, .health, .hold,
-        .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes,
+        .plugging, .fork, .runtime, .warmUp, .flush, .containers, .sandboxes, .sharedKernels,
     ]
 
-    private static func serve(_ hello: GuestHello, besideInit: GuestConfiguration?) throws(SystemError) {
+    private static func serve(
+        _ hello: GuestHello, on channel: consuming FileDescriptor, besideInit: GuestConfiguration?
+    ) throws(SystemError) {
         let loop = try EventLoop()
         let duties = MachineInit(loop: loop, besideInit: besideInit)
         let server = try AgentServer(
-            loop: loop, link: try MachineBoot.openChannel(), hello: hello, duties: duties, configured: besideInit)
+            loop: loop, link: channel, hello: hello, duties: duties, configured: besideInit)
         duties.server = server
         try duties.begin()
         try server.begin()

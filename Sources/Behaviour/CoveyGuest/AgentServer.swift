@@ -2,6 +2,7 @@ internal import CCovey
 package import CoveyGuestProtocol
 internal import CoveyModel
 package import CoveySystem
+internal import Glibc
 
 /// The agent: serves one host at a time over the link, and runs programs that outlive the session.
 ///
@@ -208,7 +209,10 @@ package final class AgentServer {
         var reply = GuestReply(number: number)
         do throws(CoveyError) {
             if case .goOn(let news)? = request, let copy = news.copy { return try goOn(news, as: copy, number) }
-            if case .flush? = request { return flush(number) }
+            if case .flush? = request { return duties.flush(then: later(number)) }
+            if case .refreshShare(let tag, let paths)? = request {
+                return try ShareEvents.raise(for: paths, of: tag, on: loop, then: later(number))
+            }
             try carryOut(request, &reply)
         } catch {
             reply.error = error
@@ -243,7 +247,13 @@ package final class AgentServer {
             duties.reseed(news.seed)
             duties.letGo(sharesMemory: news.sharesMemory)
             note(held: false)
-        case .ping, .flush: break
+        case .ping, .flush, .refreshShare: break
+        case .copyShare(let copy): try ShareMounts.store(copy)
+        case .shareKernel(let member):
+            guard hello.configured, !hello.held, goingDown == nil, getpid() == 1 else {
+                throw CoveyError(.conflict, "the VM cannot share its kernel now")
+            }
+            do throws(SystemError) { try Keeper.start(for: member) } catch { throw error.coveyError }
         case .setNetwork(let network, let hostname):
             guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
             try duties.setNetwork(network, hostname: hostname)
@@ -263,8 +273,9 @@ package final class AgentServer {
         }
     }
 
-    private func flush(_ number: UInt64) {
-        duties.flush { [asked = sessions] in
+    /// What answers a request whose work runs in the background.
+    private func later(_ number: UInt64) -> () -> Void {
+        { [asked = sessions] in
             if asked == self.sessions { self.send(self.session.reply(GuestReply(number: number))) }
         }
     }

@@ -54,6 +54,10 @@ package struct GuestConfiguration: Hashable, Sendable {
     package var runtime: RuntimeOptions?
     /// The VM's memory, named in reports of OOM kills; nil asks for no reports.
     package var memory: ByteCount?
+    /// Whether the command gets a PID namespace even as root, so that it does not see the VMs that join its kernel.
+    package var hidesOtherProcesses = false
+    /// The workload's part of a VM that has room for others; nil if all of it is the workload's.
+    package var limits: GuestMember?
 
     /// Makes a configuration.
     package init(

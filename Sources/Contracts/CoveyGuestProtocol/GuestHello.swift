@@ -58,6 +58,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let containers = GuestAbilities(rawValue: 1 << 46)
     /// Serves ``GuestFileRequest``, follows an exec's timeout and login option, and keeps detached execs in a fork.
     package static let sandboxes = GuestAbilities(rawValue: 1 << 47)
+    /// Shares its kernel, mounts parts and copies of shares and raises their events, and follows groups and resolver options.
+    package static let sharedKernels = GuestAbilities(rawValue: 1 << 50)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.

@@ -8,6 +8,10 @@ package struct GuestMount: Hashable, Sendable {
         case raw = 2
         /// No disk but a folder of the host, by virtio-fs; only for agents with ``GuestAbilities/shares``.
         case share = 3
+        /// A file that ``GuestRequest/copyShare(_:)`` has sent.
+        case copy = 4
+        /// `/dev/null`, which hides a file.
+        case null = 5
     }
 
     /// The serial of a scratch disk.
@@ -19,8 +23,12 @@ package struct GuestMount: Hashable, Sendable {
     package var path: String
     /// What lies on it.
     package var content: Content
-    /// Whether it is only read; the disk itself says so, too.
+    /// Whether it is only read.
     package var readOnly: Bool
+    /// The part of a share that is mounted: empty, or a path with a leading slash.
+    package var subpath = ""
+    /// Whether a volume gets the image's files whenever it is empty, and not only at its first use.
+    package var seedsWhenEmpty = false
 
     /// Makes a mount.
     package init(serial: String, path: String, content: Content, readOnly: Bool) {
@@ -37,12 +45,16 @@ extension GuestMount {
         out.put(2, path)
         out.put(3, UInt64(content.rawValue))
         out.put(4, flag: readOnly)
+        if !subpath.isEmpty { out.put(5, subpath) }
+        if seedsWhenEmpty { out.put(6, flag: true) }
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
         self.init(
             serial: try fields.required(1), path: try fields.required(2),
             content: try fields.value(3, Content.self), readOnly: try fields.flag(4))
+        subpath = fields.text(5) ?? ""
+        seedsWhenEmpty = try fields.flag(6)
     }
 }
 

@@ -45,6 +45,13 @@ package enum GuestRequest: Hashable, Sendable {
     case goOn(GuestGoingOn)
     /// Write all cached data to the disks; only for agents with ``GuestAbilities/flush``.
     case flush
+    /// Become the first member of a shared kernel, and start its keeper. Idempotent. Like the next two, only for agents
+    /// with ``GuestAbilities/sharedKernels``.
+    case shareKernel(GuestMember)
+    /// Create or update the copy of a shared file. It may precede the configuration.
+    case copyShare(GuestShareCopy)
+    /// Drop what is cached of some paths of a share, and raise inotify events for them. Each is empty or starts with a slash.
+    case refreshShare(tag: String, paths: [String])
 }
 
 /// What a guest is told before its programs go on: time has passed, or somebody else has its memory too.

@@ -138,6 +138,9 @@ package protocol GuestSession: Sendable {
     /// cannot become the copy, and its programs are held as before; ``ErrorCode/conflict`` where they were not held.
     func goOn(_ news: GuestGoingOn) async throws
 
+    /// Makes a request whose reply has no content.
+    func perform(_ request: GuestRequest, within limit: Duration) async throws
+
     /// Takes what the guest sends, as it does from the first; or nothing more, so that it waits in the VMM.
     func listen(_ isListening: Bool)
 

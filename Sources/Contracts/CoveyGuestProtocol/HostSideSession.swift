@@ -156,7 +156,8 @@ package struct HostSideSession {
         case .start(_, let attachment): pending[number] = .some(attachment)
         case .attach(_, let attachment), .stream(_, let attachment): pending[number] = .some(attachment)
         case .configure, .execs, .acknowledge, .signal, .resize, .shutdown, .setClock, .ping, .setNetwork,
-            .listeningPorts, .usage, .growDisk, .setHealth, .hold, .goOn, .mountDisk, .releaseDisk, .flush:
+            .listeningPorts, .usage, .growDisk, .setHealth, .hold, .goOn, .mountDisk, .releaseDisk, .flush,
+            .shareKernel, .copyShare, .refreshShare:
             pending[number] = .some(nil)
         }
         return (number, MessageAssembler.frames(session: session, channel: 0, type: .request, message))

@@ -38,6 +38,11 @@ extension GuestRequest {
             out.put(5, attachment)
         case .setHealth(let probe): if let probe { out.put(25) { probe.encode(&$0) } }
         case .hold, .flush: break
+        case .shareKernel(let member): out.put(90) { member.encode(&$0) }
+        case .copyShare(let copy): out.put(90) { copy.encode(&$0) }
+        case .refreshShare(let tag, let paths):
+            out.put(91, tag)
+            for path in paths { out.put(92, path) }
         case .goOn(let news):
             out.put(11, signed: news.clock.milliseconds)
             out.put(70, news.seed)
@@ -77,6 +82,9 @@ extension GuestRequest {
         case .hold: 70
         case .goOn: 71
         case .flush: 83
+        case .shareKernel: 90
+        case .copyShare: 91
+        case .refreshShare: 92
         }
     }
 
@@ -123,6 +131,9 @@ extension GuestRequest {
             guard let inner = try fields.message(25) else { return .setHealth(nil) }
             return .setHealth(try Probe(inner))
         case 83: return .flush
+        case 90: return .shareKernel(try GuestMember(fields.requiredMessage(90)))
+        case 91: return .copyShare(try GuestShareCopy(fields.requiredMessage(90)))
+        case 92: return .refreshShare(tag: try fields.required(91), paths: fields.texts(92))
         case 70: return .hold
         case 71:
             var news = GuestGoingOn(
@@ -168,6 +179,8 @@ extension GuestConfiguration {
         out.put(60, identity)
         if let runtime { out.put(61) { runtime.encode(&$0) } }
         out.put(62, signed: memory?.bytes)
+        if hidesOtherProcesses { out.put(63, flag: true) }
+        if let limits { out.put(64) { limits.encode(&$0) } }
         switch readiness {
         case nil: break
         case .initSystem: out.put(13, UInt64(1))
@@ -205,6 +218,8 @@ extension GuestConfiguration {
         identity = fields.text(60)
         if let inner = try fields.message(61) { runtime = try RuntimeOptions(inner) }
         if let bytes = try fields.signed(62) { memory = ByteCount(bytes) }
+        hidesOtherProcesses = try fields.flag(63)
+        if let inner = try fields.message(64) { limits = try GuestMember(inner) }
         switch try fields.number(13) {
         case 1: readiness = .initSystem
         case 2:

@@ -23,6 +23,14 @@ extension RuntimeOptions {
         out.put(8, flag: noInit)
         out.put(9, flag: readOnlyRoot)
         out.put(10, dockerSocket)
+        for group in groups { out.put(11, group) }
+        guard let resolver else { return }
+        out.put(12) { out in
+            for server in resolver.servers { out.put(1, server) }
+            for domain in resolver.searchDomains { out.put(2, domain) }
+            for option in resolver.options { out.put(3, option) }
+            out.put(4, flag: resolver.onLoopback)
+        }
     }
 
     init(_ fields: FieldReader) throws(FrameFault) {
@@ -43,5 +51,13 @@ extension RuntimeOptions {
         noInit = try fields.flag(8)
         readOnlyRoot = try fields.flag(9)
         dockerSocket = fields.text(10)
+        groups = fields.texts(11)
+        guard let inner = try fields.message(12) else { return }
+        var options = ResolverOptions()
+        for server in inner.list(1) { options.servers.append(try IPAddress(octets: server)) }
+        options.searchDomains = inner.texts(2)
+        options.options = inner.texts(3)
+        options.onLoopback = try inner.flag(4)
+        resolver = options
     }
 }

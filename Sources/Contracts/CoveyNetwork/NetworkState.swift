@@ -86,6 +86,8 @@ package struct HostedInterface: Hashable, Sendable {
     package var isApart = false
     /// Whether traffic to and from other VMs is blocked.
     package var isIsolated = false
+    /// Whether it may connect to the host, whatever its network allows.
+    package var reachesHost = false
     /// More DNS names, seen from its network.
     package var aliases: [String]
 

@@ -34,7 +34,12 @@ package protocol LayeredImages: Sendable {
     /// Errors: ``ErrorCode/notFound``, ``ErrorCode/unauthenticated``, ``ErrorCode/denied``, ``ErrorCode/unavailable``
     /// for a registry that cannot be reached, ``ErrorCode/corrupt`` for one that sends other bytes than it said,
     /// ``ErrorCode/unsupported`` for another architecture or form, ``ErrorCode/exhausted`` for a limit or a full disk.
-    func pull(_ pull: RegistryPull, into folder: String, progress: @escaping ProgressHandler) async throws
+    ///
+    /// - Parameter hasDisk: Gets the manifest's digest. If it returns true, nothing is unpacked.
+    func pull(
+        _ pull: RegistryPull, into folder: String, unless hasDisk: @Sendable (String) async throws -> Bool,
+        progress: @escaping ProgressHandler
+    ) async throws
         -> UnpackedImage
 
     /// Unpacks a tar archive, also a compressed one, of a root file system into an empty folder.
@@ -45,8 +50,12 @@ package protocol LayeredImages: Sendable {
     /// Takes the image out of an archive, and unpacks it into an empty folder: an OCI layout as `skopeo` writes it, or
     /// what `docker save` writes, in one tar. Nil where the tar holds no image but, say, a root file system.
     ///
-    /// Errors: as ``pull(_:into:progress:)``.
-    func take(archive path: String, name: String, into folder: String, progress: @escaping ProgressHandler) async throws
+    /// Errors: as ``pull(_:into:unless:progress:)``.
+    ///
+    /// - Parameter known: The stored blobs that its sender can read, and so may leave out.
+    func take(
+        archive path: String, name: String, known: Set<String>, into folder: String, progress: @escaping ProgressHandler
+    ) async throws
         -> UnpackedImage?
 
     /// Makes an uncompressed tar archive the one layer of an image, with this JSON object as its `config`.

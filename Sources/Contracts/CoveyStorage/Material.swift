@@ -3,8 +3,8 @@ package import CoveyModel
 /// What an image is made of that lies on this node already.
 package enum ImageMaterial: Hashable, Sendable {
     /// A file that somebody sent or that was fetched: ext4, qcow2, or an archive, also compressed; nobody vouches for
-    /// it. `name` is for people.
-    case file(path: String, name: String, choices: ImageChoices)
+    /// it. `name` is for people. An archive may leave out the blobs in `known`.
+    case file(path: String, name: String, choices: ImageChoices, known: Set<String> = [])
     /// A tar archive with such a file called `image` and one called `kernel`, each with any ending.
     case bundle(path: String, name: String)
     /// The disk of a stopped machine over an image.

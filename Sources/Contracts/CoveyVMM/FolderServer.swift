@@ -49,4 +49,42 @@ package protocol FolderServer: Sendable {
     /// Errors: ``ErrorCode/notFound``, ``ErrorCode/invalid`` and ``ErrorCode/denied`` for a folder that is none, or none
     /// to its user; ``ErrorCode/unsupported`` where this host cannot serve folders.
     func serve(_ plan: SharePlan) async throws
+
+    /// What a share's path leads to, with its user's rights; nil if nothing.
+    ///
+    /// - Parameter limit: The size in bytes up to which a file is read; nil reads none.
+    func inspect(_ folder: SharedFolder, reading limit: Int?) async -> ShareSource?
+
+    /// Reports what the host changes in a share, in batches, until it is cancelled. Each path is empty for the share itself,
+    /// or starts with a slash. The first batch is empty. Errors: ``ErrorCode/unsupported``, and those of `report`.
+    func watch(_ folder: SharedFolder, report: @escaping @Sendable ([String]) async throws -> Void) async throws
+}
+
+/// A directory or file of the host.
+package struct ShareSource: Hashable, Sendable {
+    /// A file's content, and its mode and owner as a guest sees them.
+    package struct Content: Hashable, Sendable {
+        package let bytes: [UInt8]
+        package let mode, user, group: UInt32
+
+        package init(bytes: [UInt8], mode: UInt32, user: UInt32, group: UInt32) {
+            self.bytes = bytes
+            self.mode = mode
+            self.user = user
+            self.group = group
+        }
+    }
+
+    /// Without symbolic links.
+    package let path: String
+    /// Its device and inode numbers.
+    package let identity: [UInt64]
+    package let isFile: Bool
+    package var content: Content?
+
+    package init(path: String, identity: [UInt64], isFile: Bool) {
+        self.path = path
+        self.identity = identity
+        self.isFile = isFile
+    }
 }

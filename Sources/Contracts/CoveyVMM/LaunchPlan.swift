@@ -94,6 +94,10 @@ package struct LaunchPlan: Hashable, Sendable {
     package var nestedVirtualization = false
     /// Whether the guest comes from another VMM: ``MigratingVMM/beginReceiving(_:)``.
     package var awaitsMigration = false
+    /// Whether other VMs may join its kernel, if the driver is a ``KernelSharingVMMDriver``.
+    package var acceptsMembers = false
+    /// Whether such a VM is likely, and may bring shares. Their servers cannot map a template's memory.
+    package var expectsMembers = false
 
     /// Makes a plan.
     package init(

@@ -26,9 +26,11 @@ package struct MachineHandle: Hashable, Codable, Sendable {
     package var memoryFile: String
     /// The pipe that the guest's serial port reads from; nil where it has none, as with a VMM of an older daemon.
     package var consoleInput: String?
-    /// The guard's names for the processes that serve the VMM: one for each shared folder, in the spec's order. Nil is
-    /// none, as with a VMM of an older daemon.
+    /// The guard's names for the processes that serve the VMM: those of its shared folders. Nil is none,
+    /// as with a VMM of an older daemon.
     package var helpers: [String]?
+    /// True for a run that has joined another's VMM, which ``process`` then names.
+    package var hasJoined: Bool?
 
     /// Makes a handle of the current format.
     package init(

@@ -30,7 +30,7 @@ package struct Builder: Sendable {
     }
 
     package var engine: BuilderEngine { BuilderEngine(client: client) }
-    package var images: BuilderImages { BuilderImages(client: client, engine: engine) }
+    package var images: BuilderImages { BuilderImages(client: client, engine: engine, report: report) }
 
     /// Runs a build, with the builder started and the tenant's images available to `FROM`.
     ///
@@ -82,7 +82,9 @@ package struct Builder: Sendable {
         request.description = "Builds images. Deleting it clears the build cache."
         request.program = Program(arguments: ["/bin/sh", "-c", Self.script])
         request.runtimeOptions.tmpfs = [TmpfsMount(path: "/run", options: ["exec"])]
-        return try await client.operations.complete(client.machines.create(request))
+        var steps = RunSteps()
+        steps.importsKernel = true
+        return try await client.operations.complete(client.machines.create(request, steps: steps))
     }
 
     private func buildImage() async throws -> Image {

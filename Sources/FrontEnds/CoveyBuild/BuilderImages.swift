@@ -6,15 +6,17 @@ package import CoveyModel
 package struct BuilderImages: Sendable {
     /// Keeps an image without a name in the builder, since a concurrent build may be about to import it.
     private static let outdated = "covey.invalid/outdated"
+    private static let temporary = [outdated, ImageReceiver.repository]
 
     let client: CoveyClient
     let engine: BuilderEngine
+    let report: @Sendable (String) async throws -> Void
 
     /// Imports a build's result unless Covey has it, and moves the names to it.
     @discardableResult
     package func collect(_ id: ContentDigest, as names: [ImageReference]) async throws -> Image {
         let known = try await client.images.list().first { $0.contentKey == "\(id)" && $0.status.state == .ready }
-        var image = if let known { known } else { try await fetch(id) }
+        var image = if let known { known } else { try await BuildImport(id: id, engine: engine, report: report).run() }
         for name in names.reversed() { image = try await client.images.assign(name.familiar, to: image) }
         return image
     }
@@ -25,7 +27,7 @@ package struct BuilderImages: Sendable {
         for image in try await client.images.list() where image.status.state == .ready {
             if let name = try? ImageReference(image.metadata.name), name.digest == nil { local[name.withTag] = image }
         }
-        for (name, id) in try await tags() where name.familiarRepository != Self.outdated {
+        for (name, id) in try await tags() where !Self.temporary.contains(name.familiarRepository) {
             if local[name]?.contentKey == "\(id)" {
                 local[name] = nil
                 continue
@@ -44,7 +46,7 @@ package struct BuilderImages: Sendable {
     }
 
     func removeOutdated() async throws {
-        for (name, _) in try await tags() where name.familiarRepository == Self.outdated {
+        for (name, _) in try await tags() where Self.temporary.contains(name.familiarRepository) {
             _ = try await ifFound { try await engine.call("DELETE /images/\(name.familiar)?force=1") }
         }
         do { try await engine.call(#"POST /images/prune?filters={"until":["24h"]}"#) } catch let error as CoveyError
@@ -60,17 +62,6 @@ package struct BuilderImages: Sendable {
             guard let id = ContentDigest(image["Id"]?.text ?? "") else { return [] }
             return (image["RepoTags"]?.elements ?? []).compactMap { try? ImageReference($0.text ?? "") }.map {
                 ($0, id)
-            }
-        }
-    }
-
-    private func fetch(_ id: ContentDigest) async throws -> Image {
-        guard try await engine.call("GET /images/\(id)/json")["RootFS"]?["Layers"]?.elements?.isEmpty == false else {
-            throw CoveyError(.unsupported, "the built image has no layers", remedy: "add a file to it with COPY")
-        }
-        return try await client.images.add { write in
-            try await engine.send("GET /images/\(id)/get") { response, _ in
-                while let part = try await response.next() { try await write(part) }
             }
         }
     }

@@ -38,9 +38,8 @@ struct ImageMirror: Sendable {
     }
 
     private func respond(to request: [String], _ write: @escaping ByteSink) async throws {
-        func head(_ status: String, _ length: Int64, _ fields: String...) async throws {
-            let lines = ["HTTP/1.1 \(status)", "Connection: close", "Content-Length: \(length)"] + fields
-            try await write(Array((lines.joined(separator: "\r\n") + "\r\n\r\n").utf8))
+        func head(_ status: String, _ length: Int64) async throws {
+            try await write(RegistryResponse(status, length: length).bytes)
         }
         guard request.count == 3, ["GET", "HEAD"].contains(request[0]) else {
             return try await head("405 Read Only", 0)
@@ -59,10 +58,10 @@ struct ImageMirror: Sendable {
         let document = collected.use { $0 }
         let isDockers = JSONValue(bytes: document)?["mediaType"]?.text?.contains("docker") == true
         let type = isDockers ? "docker.distribution.manifest.v2" : "oci.image.manifest.v1"
-        try await head(
-            "200 OK", Int64(document.count), "Content-Type: application/vnd.\(type)+json",
+        let response = RegistryResponse(
+            "200 OK", length: Int64(document.count), "Content-Type: application/vnd.\(type)+json",
             "Docker-Content-Digest: \(digest)")
-        if sendsBody { try await write(document) }
+        try await write(response.bytes + (sendsBody ? document : []))
     }
 
     /// The blob at `v2/REPOSITORY/manifests/SELECTOR` or `v2/REPOSITORY/blobs/DIGEST`, and an image that has it.

@@ -74,9 +74,9 @@ enum NetworkRoutes {
             call.container(body.text("Container") ?? ""), body.object("EndpointConfig")
         )
         try endpoint.refuse("Links", because: "give the other container an alias")
-        guard !container.machine.isUp else {
+        guard container.machine.status.allowsNetworkChange(of: container.machine.spec) else {
             throw CoveyError.refusing(
-                "changing the networks of a running container",
+                "changing the networks of container \(container.name) in its present state",
                 "stop it first, or name all its networks when you create it")
         }
         let present = container.machine.spec.networks
@@ -90,7 +90,15 @@ enum NetworkRoutes {
         var change = MachineChange()
         change.networks = try await call.resolve(
             others + (connects ? [NetworkAttachment(network.metadata.name, endpoint: endpoint)] : []))
-        _ = try await call.client.machines.change(container.vm, change, revision: container.machine.metadata.revision)
+        let changed = try await call.client.machines.change(
+            container.vm, change, revision: container.machine.metadata.revision
+        ).machine
+        let applied = try await call.client.machines.wait(changed.metadata.id, within: .seconds(120)) {
+            $0.status.phase != .running || $0.status.observedGeneration >= changed.metadata.generation
+        }
+        if let problem = applied?.status.conditions.first(where: { $0.type == "Interfaces" }) {
+            throw CoveyError(.unavailable, problem.message, remedy: "Covey keeps trying; a restart applies it too")
+        }
         try await call.done(.ok)
     }
 }
@@ -110,6 +118,8 @@ extension NetworkRequest {
             throw CoveyError.refusing("\(kind) networks", "use a bridge network, which spans a Covey cluster")
         }
         for (key, value) in try body.pairs("Options") {
+            // Covey names its bridges itself, which no container can see.
+            if key == "com.docker.network.bridge.name" { continue }
             guard key == "com.docker.network.driver.mtu" else {
                 throw CoveyError.refusing("the network option \(key)", "see covey network set")
             }

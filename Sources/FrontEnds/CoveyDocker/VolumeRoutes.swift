@@ -102,10 +102,10 @@ extension Call {
     }
 
     /// The volume of a name, which is created if it is missing.
-    func provideVolume(_ name: String, labels: [String: String], on node: String? = nil) async throws -> Volume {
+    func provideVolume(_ name: String, labels: [String: String]) async throws -> Volume {
         if let found = try await ifFound({ try await volume(name) }) { return found }
         do {
-            return try await complete(client.volumes.create(name, size: RunSteps.volumeSize, labels: labels, on: node))
+            return try await complete(client.volumes.create(name, size: RunSteps.volumeSize, labels: labels))
         } catch let error as CoveyError where error.code == .conflict {
             return try await volume(name)
         }

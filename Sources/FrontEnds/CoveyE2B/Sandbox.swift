@@ -35,12 +35,7 @@ struct Sandbox: Sendable {
     var vm: String { "\(machine.metadata.id)" }
 
     /// Whether it runs or is about to. A fork or a migration stops it for a moment.
-    var isRunning: Bool {
-        let (spec, status) = (machine.spec, machine.status)
-        return spec.wanted == .running
-            && (![.stopped, .failed].contains(status.phase) || status.suspended?.template != nil
-                || spec.startRequest > status.observedStart || machine.pendingMigration != nil)
-    }
+    var isRunning: Bool { machine.isRunningOrStarting }
 
     /// What programs read to find out where they run.
     var variables: [String: String] {

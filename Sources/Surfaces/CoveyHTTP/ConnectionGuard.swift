@@ -1,4 +1,5 @@
 internal import CoveyAPI
+internal import CoveySystem
 internal import HTTPTypes
 internal import NIOCore
 internal import NIOHTTP1
@@ -25,7 +26,13 @@ final class ConnectionGuard: ChannelDuplexHandler, RemovableChannelHandler {
 
     init(_ limits: HTTPLimits) { self.limits = limits }
 
-    func handlerAdded(context: ChannelHandlerContext) { close(context, in: limits.idle) }
+    func handlerAdded(context: ChannelHandlerContext) {
+        if let open = limits.open {
+            open.use { $0 += 1 }
+            context.channel.closeFuture.whenComplete { _ in open.use { $0 -= 1 } }
+        }
+        awaitRequest(context)
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) { timer?.cancel() }
 
@@ -68,7 +75,7 @@ final class ConnectionGuard: ChannelDuplexHandler, RemovableChannelHandler {
             unanswered -= 1
             if unanswered == 0 {
                 state = .idle
-                close(context, in: limits.idle)
+                awaitRequest(context)
             }
         }
         context.write(data, promise: promise)
@@ -96,6 +103,13 @@ final class ConnectionGuard: ChannelDuplexHandler, RemovableChannelHandler {
         // A client that has stopped sending has most likely left, but may be waiting for a quick response.
         if event as? ChannelEvent == .inputClosed { close(context, in: state == .serving ? Self.lingering : .zero) }
         context.fireUserInboundEventTriggered(event)
+    }
+
+    private func awaitRequest(_ context: ChannelHandlerContext) {
+        schedule(context, in: limits.idle) {
+            let hasRoom = self.limits.open?.use { $0 < HTTPLimits.connections * 3 / 4 } ?? false
+            if hasRoom { self.awaitRequest(context) } else { context.close(promise: nil) }
+        }
     }
 
     private func refuse(_ problem: Problem, _ context: ChannelHandlerContext) {

@@ -9,7 +9,7 @@ package struct Fields: Sendable {
     package init(_ value: JSONValue?) { members = value?.members.filter { $0.value != .null } ?? [:] }
 
     package init(json bytes: [UInt8]) throws {
-        try HTTPLimits.checkDepth(bytes)
+        try HTTPLimits.checkDepth(bytes, mostValues: 4 * Self.mostItems)
         guard let value = bytes.isEmpty ? .null : JSONValue(bytes: bytes),
             value == .null || value == .object(value.members)
         else {

@@ -1,4 +1,5 @@
 package import CoveyModel
+internal import CoveySystem
 package import NIOCore
 
 /// What one HTTP client may cost.
@@ -20,6 +21,8 @@ package struct HTTPLimits: Sendable {
     package var request = TimeAmount.seconds(10)
     /// For each part of an upload, and between requests.
     var idle = TimeAmount.seconds(60)
+    /// If set, it counts the open connections, and an idle one is closed only to make room.
+    var open: Guarded<Int>?
     /// How long a client may leave a response unread.
     var unread = TimeAmount.minutes(5)
     /// Between the heartbeats of event streams and WebSockets.
@@ -27,8 +30,10 @@ package struct HTTPLimits: Sendable {
 
     package init() {}
 
-    /// A JSON decoder recurses, and so must not be given more than the stack holds.
-    package static func checkDepth(_ json: [UInt8]) throws(CoveyError) {
+    /// A JSON decoder recurses, and so must not be given more than the stack holds. Counting values is much quicker than
+    /// decoding them.
+    package static func checkDepth(_ json: [UInt8], mostValues: Int = .max) throws(CoveyError) {
+        var values = 0
         var (depth, isInString, isEscaped) = (0, false, false)
         for byte in json {
             if isInString {
@@ -39,6 +44,10 @@ package struct HTTPLimits: Sendable {
             isInString = byte == UInt8(ascii: "\"")
             if byte == UInt8(ascii: "[") || byte == UInt8(ascii: "{") { depth += 1 }
             if byte == UInt8(ascii: "]") || byte == UInt8(ascii: "}") { depth -= 1 }
+            if byte == UInt8(ascii: ",") { values += 1 }
+            guard values < mostValues else {
+                throw CoveyError(.invalid, "the body has more than \(mostValues) values", remedy: "send shorter lists")
+            }
             guard depth <= deepest else {
                 throw CoveyError(.invalid, "the body is nested more than \(deepest) levels deep")
             }

@@ -48,7 +48,10 @@ package struct HTTPListener: Sendable {
     package static func serve(
         socket path: String, group: UInt32?, respond: @escaping @Sendable (HTTPExchange) async throws -> Void
     ) async throws {
-        let listener = HTTPListener(certificate: { .noChanges }, limits: HTTPLimits(), respond: respond)
+        // docker-java reuses a pooled connection without checking it.
+        var limits = HTTPLimits()
+        limits.open = Guarded(0)
+        let listener = HTTPListener(certificate: { .noChanges }, limits: limits, respond: respond)
         // It is bound where nobody can reach it before it has its permissions.
         let (hidden, bound) = ("\(path).d", "\(path).d/s")
         try removeTree(hidden)

@@ -1,9 +1,8 @@
-"""Dockerfiles, and the comparison with dockerd. They need the builder's image."""
+"""Dockerfiles. They need the builder's image."""
 
 import json
-import os
 
-from support import HERE, Case, eventually, inspect, run
+from support import REGISTRY, Case, inspect, run
 
 DOCKERFILE = """
 FROM base AS first
@@ -53,12 +52,22 @@ class Builds(Case):
         run(f"docker build -t next {self.directory}")
         self.assertEqual(run("covey run --rm next cat /seen"), "Dockerfile")
 
-    def test_dockerd_gives_the_recorded_output(self):
-        run("docker pull busybox")
-        self.write("Dockerfile", "FROM busybox\n")
-        # The classic builder leaves its base image in dockerd.
-        run(f"docker build {self.directory}", env=os.environ | {"DOCKER_BUILDKIT": "0"})
-        self.background("covey port-forward covey-builder 12375:/run/docker.sock")
-        dockerd = os.environ | {"DOCKER_HOST": "tcp://127.0.0.1:12375"}
-        eventually(lambda: run("docker version", env=dockerd))
-        self.assertEqual(run(f"{HERE}/cli.sh", env=dockerd), (HERE / "cli.txt").read_text().strip())
+    def test_a_rebuild_keeps_the_layers_below_and_depends_on_no_other_image(self):
+        def layers(name):
+            origin = json.loads(run("covey image inspect -o json", name))["status"]["origin"]
+            return [layer["digest"] for layer in origin["layers"]]
+
+        run("docker pull alpine")
+        for word in ("one", "two"):
+            self.write("Dockerfile", f"FROM alpine\nRUN head -c 17000000 /dev/urandom >/big\nRUN echo {word} >/word\n")
+            output = run("sh -c", f"covey build -t {word} {self.directory} 2>&1")
+            self.assertEqual("Imported 16" in output, word == "one", output)
+        self.assertEqual(layers("two")[:2], [*layers("alpine:latest"), layers("one")[1]])
+        run("docker rmi alpine one")
+        run(f"docker save -o {self.directory}/two.tar two")
+        run("docker rmi two")
+        run(f"docker load -i {self.directory}/two.tar")
+        run(f"docker tag two {REGISTRY}/two")
+        run(f"docker push {REGISTRY}/two")
+        run(f"skopeo --insecure-policy copy --src-tls-verify=false docker://{REGISTRY}/two oci:{self.directory}/oci")
+        self.assertEqual(run("docker run --rm two sh -c 'cat /word; wc -c </big'"), "two\n17000000")

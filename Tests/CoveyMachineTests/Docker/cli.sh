@@ -1,22 +1,8 @@
 #!/bin/bash
 # Prints the output and exit codes of everyday commands. cli.txt has what dockerd gives. It needs the image busybox.
 # shellcheck disable=SC2016 # The containers expand them.
-: "${DOCKER_HOST:?}"
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-cd "$work" || exit
-t() {
-    echo "\$ docker $*"
-    docker "$@" >out 2>err
-    local code=$?
-    { cat out && sed 's/^/stderr: /' err; } | sed -E 's/[0-9a-f]{64}/ID/g; s/\r/<CR>/'
-    echo "[$code]"
-}
-# Where only the message differs.
-code() {
-    docker "$@" >/dev/null 2>&1
-    echo "\$ docker $* [$?]"
-}
+# shellcheck source=Tests/CoveyMachineTests/Docker/transcript.sh
+. "$(dirname "$0")/transcript.sh"
 
 t run --rm -e A=b -w /work -u 70 -h box busybox sh -c 'echo $A $PWD $(id -un) $(hostname); echo oops >&2; exit 3'
 echo piped | t run --rm -i busybox cat

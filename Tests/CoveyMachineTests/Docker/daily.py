@@ -33,10 +33,7 @@ class Daily(Case):
         self.assertEqual(page, "one\ntwo")
         self.assertEqual(run(f"{compose} exec web cat /tmp/log /run/secrets/token"), "one\ntwo\nfirst")
         self.assertIn("Read-only", run(f"{compose} exec web touch /run/secrets/token", code=1))
-        # Even the guest's root finds none of the file's siblings.
-        listing = run(f"{compose} exec web sh -c 'mount -t virtiofs covey-share-0 /mnt; ls -A /mnt'")
-        self.assertEqual(listing, ".covey-shared-file")
-        self.assertIn("only one VM", run("docker run --rm -v site_data:/data busybox true", code=125))
+        self.assertEqual(run("docker run --rm -v site_data:/data:ro busybox cat /data/index.html"), page)
         run(f"{compose} down -v")
         self.assertEqual(run("docker ps -aq") + run("docker volume ls -qf name=site_"), "")
 
@@ -81,7 +78,7 @@ class Daily(Case):
         self.assertEqual(run("covey docker env"), f"export DOCKER_HOST='unix://{SOCKET}'")
         self.assertIn("publish ports with -p", run("docker run --network host busybox", code=125))
         self.assertIn("covey cluster", run("docker service ls", code=1))
-        self.assertIn("out of range", run("docker create -m 8m -v left:/a -v /b busybox", code=1))
+        self.assertIn("out of range", run("docker create -m 9000g -v left:/a -v /b busybox", code=1))
         self.assertEqual(run("covey volume ls -q"), "")
         for body, length, status in ((b"[" * 9999, 9999, 400), (b'{"Image": 1}', 12, 400), (b"", 3 << 20, 413)):
             with socket.socket(socket.AF_UNIX) as client:
@@ -91,6 +88,18 @@ class Daily(Case):
                     b"POST /containers/create HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s" % (length, body)
                 )
                 self.assertEqual(int(client.recv(99).split()[1]), status)
+
+    def test_check_lists_what_would_be_refused(self):
+        services = {
+            "a": {"image": "x", "network_mode": "host", "volumes": ["/sys:/sys", "data:/d"], "cpu_shares": 2},
+            "b": {"image": "x", "devices": ["/dev/dri:/dev/dri"], "volumes": ["data:/d"], "dns": ["10.0.0.1"]},
+        }
+        file = self.write("compose.yaml", json.dumps({"name": "p", "services": services, "volumes": {"data": {}}}))
+        rows = run("sh -c", f"covey docker check {file}; echo exit $?").splitlines()[1:]
+        expected = {"a": "differs", "a.cpu_shares": "differs", "b": "differs", "exit": "1"}
+        expected |= dict.fromkeys(["a.network_mode", "a.volumes", "b.devices"], "refused")
+        self.assertEqual(dict(row.removeprefix("services.").split()[:2] for row in rows), expected)
+        self.assertEqual(run("covey ps -aq") + run("covey volume ls -q"), "")
 
     def test_prunes_leave_what_covey_created(self):
         run("covey vm create --name own --no-start busybox:latest")
@@ -109,6 +118,9 @@ class Daily(Case):
         self.assertEqual((spec["cpus"], spec["cpuLimit"]), (2, "1.5"))
         self.assertEqual(eventually(lambda: fetch(spec["ports"][0].split(":")[0], "/file")), "host\nguest")
         self.assertEqual(file.read_text(), "host\nguest\n")
+        # Even the guest's root finds none of the file's siblings.
+        listing = run("covey exec Own_1 -- sh -c 'mount -t virtiofs covey-share-0 /mnt; ls -A /mnt'")
+        self.assertEqual(listing, ".covey-shared-file")
         self.assertRegex(eventually(lambda: run("covey logs -t Own_1")), r"^\d{4}-\S+Z up$")
         run("covey stop Own_1")
         eventually(lambda: not run("covey volume ls -q"))

@@ -4,7 +4,7 @@ import os
 import shutil
 import sys
 
-from support import HERE, REGISTRY, Case, eventually, fetch, run
+from support import HERE, Case, add_images, eventually, fetch, run
 
 FIXTURES = os.environ["FIXTURES"]
 SESSION = """
@@ -23,10 +23,7 @@ os._exit(0)
 
 
 def setUpModule():
-    for name in ("postgres", "nginx", "redis"):
-        run(f"covey image pull --plain-http {REGISTRY}/{name} --name {name}")
-    if "python" not in run("covey images -q").split():
-        run(f"covey image register python {FIXTURES}/python --init none")
+    add_images("postgres", "nginx", "redis", "python")
 
 
 class Projects(Case):

@@ -48,6 +48,31 @@ def inspect(name):
     return json.loads(run("docker inspect", name))[0]
 
 
+def sh(name, script, **options):
+    return run("docker exec", name, "sh", "-c", script, **options)
+
+
+def kernels(*names):
+    """How many kernels the containers run in."""
+    return len({(inspect(name).get("SharedKernel") or {"Id": name})["Id"] for name in names})
+
+
+def kill_daemon(*wrapper):
+    """Has the daemon killed, and a new one started under a command."""
+    draft = Path.home() / "draft"
+    draft.write_text("".join(f"{word}\n" for word in wrapper))
+    request = draft.rename(Path.home() / "kill-daemon")
+    eventually(lambda: not request.exists() and run("docker version"))
+
+
+def add_images(*names):
+    for name in set(names) - set(run("covey images -q").split()):
+        if name == "python":
+            run(f"covey image register python {os.environ['FIXTURES']}/python --init none")
+        else:
+            run(f"covey image pull --plain-http {REGISTRY}/{name} --name {name}")
+
+
 def clean_up():
     for name in run("covey ps -aq").split():
         if name != "covey-builder":

@@ -78,7 +78,8 @@ struct FormatTests {
         "cluster leave", "cluster status", "cluster backup", "cluster restore", "cluster set-address",
         "cluster token create", "cluster token ls", "cluster token rm", "node set", "node cordon", "node uncordon",
         "node rm", "login", "ui", "context use", "context rm", "kernel share", "task logs", "task wait", "task cp",
-        "auth exchange", "build", "image push", "docker env", "e2b env", "mcp", "volume export", "volume import",
+        "auth exchange", "build", "image push", "docker check", "docker env", "e2b env", "mcp", "volume export",
+        "volume import",
         "backup store add", "backup store rm", "backup create", "backup schedule", "backup inspect", "backup verify",
         "backup restore", "backup rm",
     ]

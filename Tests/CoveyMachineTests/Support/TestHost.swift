@@ -168,8 +168,8 @@ final class TestHost: Sendable {
     // MARK: Daemon and guard
 
     /// Starts the daemon and waits until it answers.
-    func start(faultPoint: String? = nil) async throws {
-        try spawnDaemon(faultPoint: faultPoint)
+    func start(faultPoint: String? = nil, under wrapper: [String] = []) async throws {
+        try spawnDaemon(faultPoint: faultPoint, under: wrapper)
         try await eventually("the daemon answers") {
             let outcome = try await run("ps", "-q")
             if outcome.code == 0 { return true }
@@ -179,13 +179,13 @@ final class TestHost: Sendable {
     }
 
     /// Starts the daemon, and does not wait.
-    func spawnDaemon(faultPoint: String? = nil) throws {
+    func spawnDaemon(faultPoint: String? = nil, under wrapper: [String] = []) throws {
         // Address randomisation makes QEMU 7.2 translate the libraries again for every process.
         var environment = ["COVEY_GUEST_KERNEL_ARGUMENTS": "norandmaps"]
         environment["COVEY_FAULT_POINT"] = faultPoint
         if !templates { environment["COVEY_MACHINE_BOOT_TEMPLATES"] = "0" }
         let child = try Child(
-            enter + [programs.covey, "daemon", "--root", root],
+            enter + wrapper + [programs.covey, "daemon", "--root", root],
             environment: environment, log: log)
         state.withLock { $0.daemon = child }
     }

@@ -10,11 +10,23 @@ struct DockerAPITests {
 
 @Suite("Docker's clients, with a builder", .tags(.machine), .serialized)
 struct LongDockerAPITests {
-    @Test("Dockerfiles build, and dockerd gives the CLI the same results")
+    @Test("Dockerfiles build, and a rebuild moves only its new layers")
     func builds() async throws { try await DockerClients.run("builds") }
 
     @Test("Compose and Testcontainers run real software")
     func projects() async throws { try await DockerClients.run("projects") }
+
+    @Test("containers share a kernel, and each keeps its own life")
+    func sharing() async throws { try await DockerClients.run("sharing") }
+
+    @Test("a project with shared volumes, a sidecar and a Unix socket goes through Compose's daily commands")
+    func sharedProject() async throws { try await DockerClients.run("shared_project") }
+
+    @Test("bind mounts behave like local directories")
+    func mounts() async throws { try await DockerClients.run("mounts") }
+
+    @Test("Covey and dockerd give the same results for the less common options")
+    func comparison() async throws { try await DockerClients.run("comparison") }
 
     @Test("docker-py's own tests pass")
     func dockerPy() async throws { try await DockerClients.run("docker_py") }
@@ -61,7 +73,7 @@ enum DockerClients {
             defer { withExtendedLifetime(registry) {} }
             if isLong { try await runScript(#"cp -a "$1/../storage" "$2/""#, software, registry.folder) }
             try await SoftwareScope.build(network.enterHost + ["\(scripts)/publish.sh", registry.host])
-            let configuration = "registry:\n  mirrors: docker.io=http://\(registry.host)\n"
+            let configuration = "socket:\n  group: users\nregistry:\n  mirrors: docker.io=http://\(registry.host)\n"
             try await TestHost.with(configuration: configuration, in: network, kernel: true) { host in
                 if isLong {
                     try await host.succeed(
@@ -78,12 +90,27 @@ enum DockerClients {
                     "FIXTURES=\(fixtures)", "PYTHONPATH=\(scripts)", "PYTHONDONTWRITEBYTECODE=1",
                 ]
                 let python = isLong ? "\(fixtures)/venv/bin/python" : "python3"
-                let outcome = try await runProgram(
-                    "env", environment + network.enterHost + [python, "-m", "unittest", "-v", module],
-                    limit: .seconds(1750))
-                print(outcome.text)
-                #expect(outcome.code == 0, "\(outcome.error)")
+                let words = environment + network.enterHost + [python, "-m", "unittest", "-v", module]
+                try await untilFirst {
+                    let outcome = try await runProgram("env", words, limit: .seconds(1750))
+                    print(outcome.text)
+                    #expect(outcome.code == 0, "\(outcome.error)")
+                } or: {
+                    try await replaceDaemonOnRequest(host)
+                }
             }
+        }
+    }
+
+    /// The other half of `kill_daemon` in support.py.
+    private static func replaceDaemonOnRequest(_ host: TestHost) async throws {
+        let request = "\(host.folder)/kill-daemon"
+        while true {
+            try await Task.sleep(for: .milliseconds(500))
+            guard fileExists(request) else { continue }
+            try await host.killDaemon()
+            try await host.start(under: readText(request).split(separator: "\n").map(String.init))
+            try removeFile(request)
         }
     }
 

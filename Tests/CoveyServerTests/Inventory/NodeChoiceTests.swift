@@ -131,6 +131,28 @@ struct NodeChoiceTests {
         }
     }
 
+    @Test("a drain takes stopped containers that have shared a kernel to one node, with their volumes")
+    func group() async throws {
+        try await Calls.with { calls, cluster in
+            let machines = cluster.repositories.machines
+            for (name, volumes) in [("web", ["one"]), ("db", ["two"]), ("worker", ["one", "two"])] {
+                let created = try await calls.container(name, volumes: volumes)
+                // As after a run.
+                _ = try await machines.change(created.metadata.id, requestID: "share-\(name)", parameters: "") {
+                    machine in
+                    machine.spec.runtime = RuntimeOptions()
+                    machine.spec.runtime?.kernelSharing = KernelSharing()
+                    machine.spec.claimAll()
+                }
+            }
+            #expect(try await cluster.repositories.volumes.list().items.map(\.spec.attachments.count) == [2, 2])
+            let steps = try await cluster.drain(cluster.a)
+            var nodes = try await Set(machines.list().items.map(\.status.node))
+            nodes.formUnion(try await cluster.repositories.volumes.list().items.map(\.status.node))
+            #expect(nodes.count == 1 && !nodes.contains(cluster.a.id), "\(steps)")
+        }
+    }
+
     @Test("a container of release 0.2.0 can be drained and made HA, unlike a VM whose user has named its node")
     func released() async throws {
         try await Calls.with { calls, cluster in

@@ -34,6 +34,36 @@ extension ImageStore {
         }
     }
 
+    /// Links the file of an image with an OCI manifest, and returns its digest; nil if there is none. Blocks.
+    func linkDisk(ofManifest digest: String, to target: String) throws -> String? {
+        for id in try listFolder(folder.root).compactMap({ ImageID($0) }) {
+            // One that is damaged or being removed is passed over.
+            guard let other = try? folder.load(id), other.origin?.manifestDigest == digest,
+                Glibc.link("\(folder.path(id))/\(other.file)", target) == 0
+            else { continue }
+            try StorageAllowance.current?.check(FileFacts(target).allocated, for: "the image")
+            return other.digest
+        }
+        return nil
+    }
+
+    /// Shares a new file's blocks with the image that has the most of its layers. Blocks.
+    func shareBlocks(of target: String, _ origin: ImageOrigin, _ cancellation: Cancellation) throws {
+        let layers = Set(origin.layers.map(\.digest))
+        let relatives = try listFolder(folder.root).compactMap { name -> (common: Int64, path: String)? in
+            // One that is damaged or being removed is passed over.
+            guard let id = ImageID(name), let other = try? folder.load(id) else { return nil }
+            let common = (other.origin?.layers ?? []).filter { layers.contains($0.digest) }
+            return common.isEmpty ? nil : (common.reduce(0) { $0 + $1.size.bytes }, "\(folder.path(id))/\(other.file)")
+        }
+        guard let nearest = relatives.max(by: <) else { return }
+        do { try SharedBlocks.share(target, with: nearest.path, cancellation) } catch let error as SystemError
+            where error.isErrno(ENOENT)
+        {
+            // It has been removed meanwhile.
+        }
+    }
+
     package func usage(without: Set<ImageID>, awaited: Bool) async throws -> ImageUsage {
         let measured = try await pool.run { _ in try measure(without) }
         var items = measured.items

@@ -12,8 +12,10 @@ extension ImageStore {
     ) async throws -> StoredImage {
         try await produce(id, progress) { staging, target in
             switch material {
-            case .file(let path, let name, let choices):
-                if let layered = try await layered(path, name, choices, target, staging, progress) { return layered }
+            case .file(let path, let name, let choices, let known):
+                if let layered = try await layered(path, name, choices, known, target, staging, progress) {
+                    return layered
+                }
                 let configuration = try await UploadedImage(layers: layers, pool: pool).make(
                     target, of: path, name: name, choices, in: staging, progress)
                 return MadeImage(configuration: configuration)
@@ -40,13 +42,15 @@ extension ImageStore {
 
     /// The image of layers that an archive holds; nil for a file of another kind.
     private func layered(
-        _ path: String, _ name: String, _ choices: ImageChoices, _ target: String, _ staging: String,
+        _ path: String, _ name: String, _ choices: ImageChoices, _ known: Set<String>, _ target: String,
+        _ staging: String,
         _ progress: @escaping ProgressHandler
     ) async throws -> MadeImage? {
         guard let layers, choices.restored == nil else { return nil }
         do {
             let made = try await LayeredImage(layers: layers, pool: pool).make(
-                target, in: staging, archive: path, name: name, layerConfiguration: choices.layerConfiguration, progress
+                target, in: staging, archive: path, name: name, known: known,
+                layerConfiguration: choices.layerConfiguration, progress
             )
             guard let made else { return nil }
             return MadeImage(configuration: made.configuration.with(choices), unpacked: made)

@@ -42,9 +42,10 @@ package struct ImageStore: ImageLibrary {
                     throw CoveyError(.unsupported, "this daemon does not support registry pulls")
                 }
                 do {
-                    let made = try await LayeredImage(layers: layers, pool: pool).make(
-                        target, in: staging, pull, progress)
-                    return MadeImage(configuration: made.configuration, unpacked: made)
+                    return try await LayeredImage(layers: layers, pool: pool).make(target, in: staging, pull, progress)
+                    { manifest in
+                        try await pool.run { _ in try linkDisk(ofManifest: manifest, to: target) }
+                    }
                 } catch {
                     _ = try await collect(partial: true)
                     throw error
@@ -143,10 +144,13 @@ package struct ImageStore: ImageLibrary {
         let target = "\(staging)/\(ImageStore.fileName)"
         let made = try await body(staging, target)
         progress("digest", nil, nil, nil)
+        if made.digest == nil, let origin = made.unpacked?.origin {
+            try await pool.run { cancellation in try shareBlocks(of: target, origin, cancellation) }
+        }
         let manifest = try await pool.run { cancellation in
             ImageManifest(
                 version: ImageManifest.currentVersion, file: ImageStore.fileName, size: try FileFacts(target).size,
-                digest: try Digest.image(target, cancellation), configuration: made.configuration,
+                digest: try made.digest ?? Digest.image(target, cancellation), configuration: made.configuration,
                 origin: made.unpacked?.origin,
                 kernel: try made.kernel.map { .init(name: $0, size: try FileFacts("\(staging)/\($0)").size) })
         }
@@ -176,4 +180,6 @@ struct MadeImage: Sendable {
     var kernel: String?
     /// What it was unpacked from, for one of layers.
     var unpacked: UnpackedImage?
+    /// The file's digest, if it is known.
+    var digest: String?
 }

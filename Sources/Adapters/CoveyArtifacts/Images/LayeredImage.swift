@@ -13,20 +13,33 @@ struct LayeredImage {
     /// Folders that the machine mounts over, and that images of a single program lack.
     private static let places = ["dev", "proc", "run", "sys", "tmp"]
 
-    /// Makes the ext4 file. Errors: as ``LayeredImages/pull(_:into:progress:)``.
+    /// Makes the ext4 file. Errors: as ``LayeredImages/pull(_:into:unless:progress:)``.
+    ///
+    /// - Parameter link: Puts the file of an image with this manifest in its place, and returns its digest; nil without one.
     func make(
-        _ target: String, in staging: String, _ pull: RegistryPull, _ progress: @escaping ProgressHandler
-    ) async throws -> UnpackedImage {
+        _ target: String, in staging: String, _ pull: RegistryPull, _ progress: @escaping ProgressHandler,
+        link: @Sendable (String) async throws -> String?
+    ) async throws -> MadeImage {
         let root = "\(staging)/root"
         try await pool.run { @Sendable () throws in try makeFolder(root) }
-        let unpacked = try await layers.pull(pull, into: root, progress: progress)
-        try await write(target, from: root, as: unpacked.origin.manifestDigest, progress)
-        return unpacked
+        let linked = Guarded(String?.none)
+        let unpacked = try await layers.pull(
+            pull, into: root,
+            unless: { manifest in
+                let digest = try await link(manifest)
+                linked.use { $0 = digest }
+                return digest != nil
+            }, progress: progress)
+        let digest = linked.use { $0 }
+        if digest == nil { try await write(target, from: root, as: unpacked.origin.manifestDigest, progress) }
+        try await pool.run { @Sendable () throws in try removeTree(root) }
+        return MadeImage(configuration: unpacked.configuration, unpacked: unpacked, digest: digest)
     }
 
     /// Makes the ext4 file of the image that an archive holds; nil where it holds none.
     func make(
-        _ target: String, in staging: String, archive: String, name: String, layerConfiguration: String? = nil,
+        _ target: String, in staging: String, archive: String, name: String, known: Set<String> = [],
+        layerConfiguration: String? = nil,
         _ progress: @escaping ProgressHandler
     ) async throws -> UnpackedImage? {
         let root = "\(staging)/root"
@@ -34,7 +47,7 @@ struct LayeredImage {
         let unpacked: UnpackedImage? =
             if let layerConfiguration {
                 try await layers.take(layer: archive, configuration: layerConfiguration, into: root, progress: progress)
-            } else { try await layers.take(archive: archive, name: name, into: root, progress: progress) }
+            } else { try await layers.take(archive: archive, name: name, known: known, into: root, progress: progress) }
         guard let unpacked else {
             try await pool.run { @Sendable () throws in try removeTree(root) }
             return nil

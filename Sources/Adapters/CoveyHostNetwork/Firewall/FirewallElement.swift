@@ -44,6 +44,13 @@ extension FirewallPlan {
         ).union(PortRoutes(self).reservations)
     }
 
+    private func hostAccess(of machine: Machine) -> [FirewallElement] {
+        guard machine.interface.reachesHost else { return [] }
+        return addresses(machine).map {
+            FirewallElement(family: .routed, set: $0.isVersion6 ? "to_host6" : "to_host4", key: "\($0)")
+        }
+    }
+
     private func isolation(of machine: Machine) -> [FirewallElement] {
         guard machine.interface.isIsolated else { return [] }
         return addresses(machine).map {
@@ -64,7 +71,7 @@ extension FirewallPlan {
         for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
             own += [("own6", "\(address)"), ("targets6", "0x\(address.bytes.hexadecimal)")]
         }
-        return routed + isolation(of: machine)
+        return routed + isolation(of: machine) + hostAccess(of: machine)
             + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
                 FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
             ]

@@ -174,6 +174,7 @@ enum FirewallRules {
             "iifname . ip daddr != @gateways4 ip daddr @all_gateways4 goto deny",
             "iifname . ip6 daddr != @gateways6 ip6 daddr @all_gateways6 goto deny",
             "iifname @to_host accept",
+            "ip saddr @to_host4 accept", "ip6 saddr @to_host6 accept",
             "goto deny",
             "}",
             "chain gateway {",

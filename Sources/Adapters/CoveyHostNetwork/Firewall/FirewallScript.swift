@@ -148,6 +148,7 @@ extension FirewallScript {
         for chain in plan.ruled.map(\.chain) + ["pass", "deny"] { lines.append("chain \(chain) {\n}") }
         for version in ["4", "6"] {
             set("isolated\(version)", "ipv\(version)_addr", elements["isolated\(version)"] ?? [])
+            set("to_host\(version)", "ipv\(version)_addr", elements["to_host\(version)"] ?? [])
             for (name, value) in [("denied\(version)", "counter"), ("egress\(version)", "verdict")] {
                 map(name, "ifname . ipv\(version)_addr : \(value)", elements[name] ?? [])
             }

@@ -151,6 +151,8 @@ struct FoundManifest: Sendable {
     var manifest: ImageManifestV2
     var digest: ContentDigest
     var bytes: [UInt8]
+    /// The index that listed it.
+    var index: ContentDigest?
 }
 
 /// An image's configuration and layers.

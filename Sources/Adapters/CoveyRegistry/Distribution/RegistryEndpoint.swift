@@ -65,7 +65,13 @@ final class RegistryEndpoint: Sendable {
 
     /// Uploads a blob, unless the repository has it.
     func upload(_ content: BlobContent, size: Int64, as digest: ContentDigest, to repository: String) async throws {
-        let location = try await retrying { () -> URL? in
+        try await repeating { try await self.uploadOnce(content, size: size, as: digest, to: repository) }
+    }
+
+    private func uploadOnce(_ content: BlobContent, size: Int64, as digest: ContentDigest, to repository: String)
+        async throws
+    {
+        let location = try await withDeadline(session.limits.answer, "contacting \(name)") { () -> URL? in
             if try await self.open("/v2/\(repository)/blobs/\(digest)", repository, method: .HEAD).status == 200 {
                 return nil
             }
@@ -224,16 +230,20 @@ final class RegistryEndpoint: Sendable {
         CoveyError(
             .unauthenticated,
             credentials == nil ? "\(name) requires credentials" : "\(name) rejected these credentials",
-            remedy: "log in: covey registry login \(name)")
+            remedy: "check the image's name, or log in: covey registry login \(name)")
     }
 
     // MARK: failures
 
     private func retrying<T: Sendable>(_ body: @escaping @Sendable () async throws -> T) async throws -> T {
+        try await repeating { try await withDeadline(session.limits.answer, "contacting \(name)") { try await body() } }
+    }
+
+    private func repeating<T>(_ body: () async throws -> T) async throws -> T {
         var policy = RetryPolicy(session.limits)
         while true {
             do {
-                return try await withDeadline(session.limits.answer, "contacting \(name)") { try await body() }
+                return try await body()
             } catch let failure as TransferFailure {
                 guard failure.isTransient, let pause = policy.pause(afterFailureWith: 0, asked: failure.pause) else {
                     throw failure.coveyError

@@ -66,7 +66,7 @@ struct RegistryRepository: Sendable {
                     .unsupported, "the image's index refers to another index",
                     remedy: "report this to the image's publisher")
             }
-            return FoundManifest(manifest: image, digest: second.digest, bytes: second.bytes)
+            return FoundManifest(manifest: image, digest: second.digest, bytes: second.bytes, index: first.digest)
         }
     }
 

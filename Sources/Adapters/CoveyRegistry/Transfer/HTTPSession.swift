@@ -62,7 +62,7 @@ package final class HTTPSession: Sendable {
         if !roots.isEmpty { tls.additionalTrustRoots = [.certificates(roots)] }
         var configuration = HTTPClient.Configuration(
             tlsConfiguration: tls, redirectConfiguration: .disallow,
-            timeout: .init(connect: limits.connect.timeAmount, read: limits.stall.timeAmount),
+            timeout: .init(connect: limits.connect.timeAmount, read: (limits.commit ?? limits.stall).timeAmount),
             ignoreUncleanSSLShutdown: false)
         configuration.httpVersion = .http1Only
         configuration.timeout.write = limits.stall.timeAmount

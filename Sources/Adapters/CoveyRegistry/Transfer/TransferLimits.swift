@@ -4,6 +4,8 @@ package struct TransferLimits: Hashable, Sendable {
     package var connect: Duration = .seconds(15)
     /// Without a single byte from the other side.
     package var stall: Duration = .seconds(30)
+    /// Replaces ``stall`` for reading, in a session whose server may be silent while it stores an upload.
+    package var commit: Duration?
     /// For an answer that is read into memory.
     package var answer: Duration = .seconds(60)
     /// Attempts without any progress between them before it is given up.

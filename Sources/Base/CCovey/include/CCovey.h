@@ -10,11 +10,13 @@
 #include "covey_guest.h"
 #include "covey_jail.h"
 #include "covey_memory.h"
+#include "covey_namespaces.h"
 #include "covey_network.h"
 #include "covey_spawn.h"
 #include "covey_tap.h"
 #include "covey_terminal.h"
 #include "covey_tree.h"
 #include "covey_vsock.h"
+#include "covey_watch.h"
 
 #endif

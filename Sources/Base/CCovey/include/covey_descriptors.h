@@ -38,7 +38,7 @@ int covey_memory_is_sealed(int descriptor);
 // The peer's credentials of a connected Unix socket (SO_PEERCRED).
 int covey_peer_credentials(int socket, pid_t *pid, uid_t *uid, gid_t *gid);
 
-// Sends bytes with up to 48 descriptors (SCM_RIGHTS). Returns bytes sent, or -1 with errno.
+// Sends bytes with up to 112 descriptors (SCM_RIGHTS). Returns bytes sent, or -1 with errno.
 ssize_t covey_send_descriptors(
     int socket, const void *bytes, size_t count, const int *descriptors, size_t descriptor_count);
 

@@ -24,6 +24,7 @@ package struct RestoredMachine: Sendable {
             return attachment
         }
         request.runtime?.dockerSocket = nil
+        request.runtime?.kernelSharing = spec.kernelSharing.map { _ in KernelSharing() }
         request.placement = (isInCluster ? spec.placement : spec.placement?.inherited) ?? Placement()
         request.placement.node = nil
         request.placement.nodeID = nil
@@ -31,6 +32,7 @@ package struct RestoredMachine: Sendable {
 
         notes = spec.omittedFromBackups.map { "a backup does not have \($0)" }
         if spec.runtime?.dockerSocket != nil { notes.append("the Docker socket is not restored") }
+        if spec.kernelSharing?.targets.isEmpty == false { notes.append("it joins no other container's namespace") }
         if spec.isHighlyAvailable, !isInCluster { notes.append("failover is off, since this host is in no cluster") }
         if spec.backups != nil || spec.snapshots != nil {
             notes.append("its schedules are not restored: see covey backup schedule and covey snapshot schedule")

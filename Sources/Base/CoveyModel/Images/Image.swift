@@ -174,6 +174,8 @@ package struct ImageStatus: Hashable, Codable, Sendable {
     package var configuration: ImageConfiguration
     /// Where its layers came from; nil for one that was built.
     package var origin: ImageOrigin?
+    /// When its name was last pulled or assigned; nil if it has had that name since its creation.
+    package var namedAt: Timestamp?
     /// Why it failed.
     package var lastError: CoveyError?
     /// Whether every tenant can use it. It is filled in when it is read.

@@ -61,12 +61,17 @@ package struct ImageOrigin: Hashable, Codable, Sendable {
     package var reference: String
     /// `sha256:` and the digest of the manifest for this architecture.
     package var manifestDigest: String
+    /// The digest of the index that listed the manifest; nil if the reference led to the manifest itself.
+    package var indexDigest: String?
     /// `sha256:` and the digest of the image configuration.
     package var configurationDigest: String
     /// The layers, the lowest first.
     package var layers: [ImageLayer]
     /// How it was made, the first step first.
     package var history: [ImageStep]
+
+    /// The digest that the registry has for ``reference``.
+    package var registryDigest: String { indexDigest ?? manifestDigest }
 
     /// The digests of the manifest, the configuration and the layers.
     package var blobs: [String] { [manifestDigest, configurationDigest] + layers.map(\.digest) }

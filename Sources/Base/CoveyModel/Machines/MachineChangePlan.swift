@@ -178,7 +178,7 @@ package struct MachineChangePlan: Hashable, Sendable {
 
     private mutating func addNetworks(_ old: MachineSpec, _ new: MachineSpec) {
         if old.networks != new.networks {
-            let isFixed = !status.phase.holdsNothing
+            let isFixed = !status.allowsNetworkChange(of: old)
             fields.append(
                 FieldChange(
                     field: "networks", from: old.networks.text, to: new.networks.text,

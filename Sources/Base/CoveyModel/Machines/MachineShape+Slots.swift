@@ -5,7 +5,9 @@ extension MachineShape {
         self.init(spec)
         (givesMemoryBack, padsMemory) = (true, true)
         guard count > 0 else { return }
-        let ids = spec.volumes.filter { !$0.leaving }.compactMap { $0.volumeID?.description }.prefix(count)
+        // The devices of VMs that join it need two.
+        let usable = spec.kernelSharing == nil ? count : max(count - 2, 0)
+        let ids = spec.volumes.filter { !$0.leaving }.compactMap { $0.volumeID?.description }.prefix(usable)
         slots = Array(ids) + Array(repeating: "", count: count - ids.count)
     }
 

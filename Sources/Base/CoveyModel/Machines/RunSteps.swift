@@ -9,6 +9,10 @@ package struct RunSteps: Hashable, Sendable {
     package var createsVolumes: Bool
     /// Gives the program's arguments.
     package var command: CommandOverride?
+    /// The labels that missing volumes get, by name. One that has some is created even if it is read-only.
+    package var volumeLabels: [String: [String: String]] = [:]
+    /// Whether Debian's kernel is imported if there is none.
+    package var importsKernel = false
 
     /// By default there are none.
     package init(pulls: Bool = false, createsVolumes: Bool = false, command: CommandOverride? = nil) {

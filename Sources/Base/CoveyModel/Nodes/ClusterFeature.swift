@@ -23,6 +23,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case volumeSnapshots = "volume-snapshots"
     /// `--driver auto`, changing a VM's driver, and the checksum of sparse saved memory.
     case driverChoice = "driver-choice"
+    /// Shared kernels, bind mounts, and a VM's own groups, resolver and access to its host.
+    case sharedKernels = "shared-kernels"
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

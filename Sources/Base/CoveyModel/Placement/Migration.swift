@@ -122,6 +122,10 @@ extension VirtualMachine {
         }
         if spec.deleting { throw refusal("it is being deleted", nil) }
         if !spec.shares.isEmpty { throw refusal("it shares a directory of its host", "create it on the other node") }
+        if let shared = status.sharedKernel { throw refusal(shared.message, "stop these containers first") }
+        if spec.kernelSharing?.targets.isEmpty == false {
+            throw refusal("it joins a namespace of another container", "remove it, and create it again after the move")
+        }
         if spec.pool != nil { throw refusal("it waits in a pool", "create the pool on the other node") }
         if spec.task != nil { throw refusal("it runs a task", "wait: it is deleted when the task's attempt ends") }
         if spec.hold != nil { throw refusal("its host is shutting down", "start the VM first") }

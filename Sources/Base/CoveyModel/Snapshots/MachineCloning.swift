@@ -29,6 +29,7 @@ package struct MachineClone: Hashable, Sendable {
         var spec = source.spec
         spec.claimAll()
         spec.runtime?.dockerSocket = nil
+        spec.runtime?.kernelSharing = nil
         spec.wanted = .stopped
         spec.stopMode = .graceful
         spec.suspends = false

@@ -130,7 +130,8 @@ extension VirtualMachine {
                 .conflict, "vm \(name) runs a task, which a copy would run as well",
                 remedy: "prepare a VM with covey run, and copy that", resource: resource)
         }
-        if let share = spec.shares.first {
+        try checkOwnKernel(for: isSnapshot ? "a snapshot" : "a fork")
+        if let share = spec.shares.first(where: { isSnapshot || !$0.mayBeCopied }) {
             throw CoveyError(
                 .unsupported, "vm \(name) has the shared directory \(share.hostPath), which its copies cannot use",
                 remedy: "create the VM without --share, and copy files in with covey cp or covey workspace",
@@ -166,6 +167,7 @@ extension MachineSpec {
         spec.wanted = .running
         spec.startRequest = 1
         spec.files = []
+        spec.shares = source.spec.shares.filter(\.mayBeCopied)
         return spec
     }
 }

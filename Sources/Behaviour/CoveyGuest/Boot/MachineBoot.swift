@@ -54,7 +54,7 @@ package struct MachineBoot {
         }
         boot.timings.modulesLoaded = .nanoseconds(covey_since_boot())
         do throws(SystemError) {
-            try mountRoot()
+            try mountRoot("covey-root")
             // Only now, because their slots take 120 ms to power up. A mount reports a disk that is missing.
             if let pluggedDevices {
                 attempt { () throws(SystemError) in try TemplateBoot.bindPluggedDevices(pluggedDevices) }
@@ -70,16 +70,34 @@ package struct MachineBoot {
         return boot
     }
 
+    /// Prepares a member that joins a running kernel, once `isolate` has given it namespaces.
+    static func join(root serial: String, _ isolate: () throws(SystemError) -> Void) -> MachineBoot {
+        var boot = MachineBoot()
+        do throws(SystemError) {
+            try isolate()
+            try mountRoot(serial)
+        } catch {
+            boot.problem = CoveyError(.failure, "the guest could not join its shared kernel: \(error)")
+        }
+        return boot
+    }
+
+    /// The device of a virtio-serial port; nil while there is none.
+    static func port(named wanted: String) -> String? {
+        for port in (try? listFolder("/sys/class/virtio-ports")) ?? [] {
+            let name = try? readText("/sys/class/virtio-ports/\(port)/name")
+            if name?.trimmed == wanted && fileExists("/dev/\(port)") { return "/dev/\(port)" }
+        }
+        return nil
+    }
+
     /// The channel to the host: the virtio-serial port named `covey.0`; where there is none, but a vsock device, a socket
     /// that listens on ``HybridVsock/agentPort``.
     package static func openChannel() throws(SystemError) -> FileDescriptor {
         if let listener = earlyListener.withLock({ $0.take() }) { return FileDescriptor(owning: listener) }
         let vsock = "vsock"
         let path = try awaitThing("virtio-serial port covey.0 or vsock device") {
-            for port in (try? listFolder("/sys/class/virtio-ports")) ?? [] {
-                let name = try? readText("/sys/class/virtio-ports/\(port)/name")
-                if name?.trimmed == "covey.0" && fileExists("/dev/\(port)") { return "/dev/\(port)" }
-            }
+            if let port = port(named: "covey.0") { return port }
             return virtioDevice(.vsock) == nil ? nil : vsock
         }
         if path == vsock {
@@ -148,8 +166,8 @@ package struct MachineBoot {
         }
     }
 
-    private static func mountRoot() throws(SystemError) {
-        let root = try awaitDisk("covey-root")
+    private static func mountRoot(_ serial: String) throws(SystemError) {
+        let root = try awaitDisk(serial)
         let readOnly = KernelArguments.own.isRootReadOnly
         try makeFolder("/newroot", mode: 0o755)
         try MachineDisks.mountExt4(root, at: "/newroot", readOnly: readOnly)
@@ -185,7 +203,7 @@ package struct MachineBoot {
         StandardDevices.create()
     }
 
-    private static func mountTools() throws(SystemError) {
+    static func mountTools() throws(SystemError) {
         let disk = try awaitDisk("covey-tools")
         let tools = "/run/covey/tools"
         try makeFolder(tools, mode: 0o755)

@@ -14,6 +14,8 @@ package final class MachineInit: MachineDuties {
     private var shutdownWatch: SystemdShutdownWatch?
     private var network: GuestNetwork?
     private var hostname: String?
+    private var resolverOptions: ResolverOptions?
+    private var resolver: LoopbackResolver?
     private var notification: InitNotification?
     private let programs = ProgramHold()
     /// Whether what runs has still to be told that the machine is another one.
@@ -32,6 +34,7 @@ package final class MachineInit: MachineDuties {
         role = .besideInit
         network = besideInit.network
         hostname = besideInit.hostname
+        resolverOptions = besideInit.runtime?.resolver
     }
 
     /// Begins to reap and to hear signals.
@@ -39,7 +42,7 @@ package final class MachineInit: MachineDuties {
         let first = covey_first_realtime_signal()
         let numbers = [
             SIGCHLD, SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGHUP, SIGQUIT, SIGWINCH, SIGPWR, first + 3, first + 4,
-            first + 5,
+            first + 5, Membership.killSignal,
         ]
         signals = try check("signalfd") { covey_signal_descriptor(numbers, numbers.count) }
         if getpid() == 1, KernelArguments.own.endsByReset {
@@ -64,6 +67,7 @@ package final class MachineInit: MachineDuties {
             case _ where role == .besideInit: if number == SIGTERM { server?.announce(.goingDown) }
             case SIGINT where KernelArguments.own.endsByReset:
                 server?.shutDown(.powerOff, grace: .seconds(5), reason: "power button")
+            case Membership.killSignal: server?.shutDown(.powerOff, grace: .zero, reason: "host")
             case SIGTERM, SIGINT, first + 5: server?.shutDown(.reboot, grace: .seconds(5), reason: "guest")
             case SIGUSR1, SIGUSR2, SIGPWR, first + 3, first + 4:
                 server?.shutDown(.powerOff, grace: .seconds(5), reason: "guest")
@@ -75,6 +79,7 @@ package final class MachineInit: MachineDuties {
     private func reapAll() {
         while case let pid = covey_next_ended_child(), pid > 0 {
             _ = server?.reapProgram(pid)
+            if pid == Membership.current?.keeper { Membership.current = nil }
             // Whoever took it: one that stayed would come up here for ever, and one that is gone is no error.
             var code: Int32 = 0
             var signal: Int32 = 0
@@ -96,6 +101,7 @@ package final class MachineInit: MachineDuties {
         try MountLayout.build(configuration, hasInit: hasInit)
         makeWorkingDirectories(configuration)
         attempt(MachineNetwork.loopback)
+        resolverOptions = configuration.runtime?.resolver
         try change(configuration.network, hostname: configuration.hostname)
         TrustedCertificates.install(configuration.certificates)
         if !hasInit { KernelParameters.setContainerDefaults() }
@@ -104,13 +110,15 @@ package final class MachineInit: MachineDuties {
         loop.after(.seconds(1)) { [weak self] in self?.tellFreeMemory() }
         try GivenFiles.write(configuration.files)
         do throws(SystemError) {
+            if let limits = configuration.limits { try MemberGroup(creating: limits).enter() }
             if let path = configuration.runtime?.dockerSocket { try GuestAccept.listen(at: .socket(path)) }
             if configuration.runtime?.readOnlyRoot == true { try MountLayout.setRoot(readOnly: true) }
         } catch { throw error.coveyError }
         switch configuration.purpose {
         case .program, .idle:
             role = .plain
-            return false
+            // The agent of a member has the keeper's protection from the OOM killer.
+            return Membership.current != nil
         case .imageInit(let path):
             var settled = configuration
             settled.files = []
@@ -133,8 +141,16 @@ package final class MachineInit: MachineDuties {
             try MachineNetwork.apply(wanted, replacing: network)
             network = wanted
             NetworkServices.tell(wanted)
+            attempt { () throws(SystemError) in try updateResolver(for: wanted) }
         }
-        NetworkFiles.write(hostname: hostname, network)
+        NetworkFiles.write(hostname: hostname, network, resolverOptions)
+    }
+
+    /// A member in another's network namespace has no interfaces, and uses that one's resolver.
+    private func updateResolver(for network: GuestNetwork) throws(SystemError) {
+        guard let options = resolverOptions, options.onLoopback, !network.interfaces.isEmpty else { return }
+        if resolver == nil { resolver = try LoopbackResolver(servers: options.servers, loop: loop) }
+        resolver?.gateway = network.resolvers.first
     }
 
     package func setClock(_ time: Timestamp) throws(CoveyError) {
@@ -188,6 +204,7 @@ package final class MachineInit: MachineDuties {
     /// Has the kernel tell what is free where the host can take it. Looks again, since a driver that is being loaded or
     /// unbound just now changes that afterwards.
     private func tellFreeMemory(looks: Int = 3) {
+        if let member = Membership.current, member.keeper == nil { return }
         // Firecracker takes pages back from a shared template too, and cannot reset a balloon that was unbound.
         FreeMemory.tell(!sharesMemory || KernelArguments.own.endsByReset)
         guard looks > 1 else { return }
@@ -287,13 +304,20 @@ package final class MachineInit: MachineDuties {
         }
     }
 
-    package func flush(then done: @escaping () -> Void) { BackgroundSync.start(on: loop, then: done) }
+    package func flush(then done: @escaping () -> Void) { BackgroundWork.sync(on: loop, then: done) }
 
     package func signalAll(_ signal: Int32) {
-        if role == .plain { _ = kill(-1, signal) }
+        if let member = Membership.current {
+            for process in member.processes { _ = kill(process, signal) }
+        } else if role == .plain {
+            _ = kill(-1, signal)
+        }
     }
 
-    package var hasProcesses: Bool { role == .plain && covey_has_children() != 0 }
+    package var hasProcesses: Bool {
+        if let member = Membership.current { return !member.processes.isEmpty }
+        return role == .plain && covey_has_children() != 0
+    }
 
     /// Asks the image's init in its own way. Returns false where none is known.
     private func askInit(_ how: GuestShutdown) -> Bool {
@@ -319,6 +343,7 @@ package final class MachineInit: MachineDuties {
     }
 
     package func end(_ how: GuestShutdown) {
+        Membership.current?.leave()
         if role != .waiting {
             _ = kill(-1, SIGKILL)
             reapAll()

@@ -13,7 +13,7 @@ enum MachineDisks {
         let mount = requested.resolved
         do throws(SystemError) {
             try put(mount)
-        } catch  where mount.content == .share {
+        } catch  where mount.content != .ext4 && mount.content != .raw {
             throw CoveyError(
                 error.isErrno(ENODEV) ? .unsupported : .failure,
                 "the shared directory could not be mounted at \(mount.path): \(error)",
@@ -27,8 +27,15 @@ enum MachineDisks {
                     ? "it was not unmounted cleanly; attach it read-write to a VM and start that VM once"
                     : "check the VM's console (covey logs --console)")
         }
-        guard mount.content == .ext4, !mount.readOnly else { return }
-        try VolumeSeed(path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial).run()
+        guard mount.content == .ext4 else { return }
+        let seed = VolumeSeed(
+            path: mount.path, copiesContent: mount.serial != GuestMount.scratchSerial, repeats: mount.seedsWhenEmpty)
+        if isWritable(mount) { try seed.run() }
+        guard mount.readOnly else { return }
+        do throws(SystemError) {
+            if mount.seedsWhenEmpty { try seed.showImageIfNew() }
+            try MountLayout.makeReadOnly(mount.path)
+        } catch { throw error.coveyError }
     }
 
     /// Mounts a disk. Blocks that the guest frees are discarded, so that the host gets the space back.
@@ -47,36 +54,24 @@ enum MachineDisks {
             let line = "\(mount.serial) \(mount.path) virtiofs "
             let mounts = (try? readText("/proc/self/mounts")) ?? ""
             if mounts.split(separator: "\n").contains(where: { $0.hasPrefix(line) }) { return }
-            try putShare(mount)
+            try ShareMounts.mountShare(mount)
+        case .copy: try ShareMounts.mountCopy(mount)
+        case .null: try ShareMounts.bind("/dev/null", mount)
         case .ext4:
             let device = try MachineBoot.awaitDisk(mount.serial)
             if mounted().contains(where: { $0.device == device && $0.path == mount.path }) { return }
             try makeFolder(mount.path, mode: 0o755)
             try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-                try mountExt4(device, at: mount.path, readOnly: mount.readOnly)
+                try mountExt4(device, at: mount.path, readOnly: !isWritable(mount))
             }
             guard !mount.readOnly else { return }
             attempt { () throws(SystemError) in try FileSystemGrowth.run(disk: device, mountedAt: mount.path) }
         }
     }
 
-    /// The host serves a single file as a directory that holds it under a fixed name.
-    private static func putShare(_ mount: GuestMount) throws(SystemError) {
-        let staging = "/dev/.covey-share"
-        try makeFolder(staging)
-        try mountFileSystem(
-            mount.serial, "virtiofs", staging, COVEY_MOUNT_NO_DEV | (mount.readOnly ? COVEY_MOUNT_READ_ONLY : 0))
-        defer {
-            _ = covey_unmount(staging, COVEY_UNMOUNT_DETACH)
-            _ = rmdir(staging)
-        }
-        let file = "\(staging)/\(COVEY_SERVED_FILE)"
-        let isFile = fileExists(file)
-        try makeFolder(isFile ? parentFolder(mount.path) : mount.path, mode: 0o755)
-        if !fileExists(mount.path) { _ = try openFile(mount.path, [.writeOnly, .create], mode: 0o644) }
-        try MountLayout.changeMount(at: mount.path) { () throws(SystemError) in
-            try mountFileSystem(isFile ? file : staging, nil, mount.path, COVEY_MOUNT_BIND)
-        }
+    /// A disk that this VM only reads is writable if another member of its kernel may write to it.
+    private static func isWritable(_ mount: GuestMount) -> Bool {
+        !mount.readOnly || disk(mount.serial).flatMap { try? readText("/sys/block/\($0)/ro") }?.trimmed == "0"
     }
 
     /// Lets the file system on a disk take all of it, once the kernel has heard of its size.

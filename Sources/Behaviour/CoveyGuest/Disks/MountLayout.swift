@@ -39,6 +39,12 @@ enum MountLayout {
             "none", nil, "/", COVEY_MOUNT_REMOUNT | COVEY_MOUNT_BIND | (readOnly ? COVEY_MOUNT_READ_ONLY : 0))
     }
 
+    /// Makes one mount read-only, and leaves the other mounts of its file system.
+    static func makeReadOnly(_ path: String) throws(SystemError) {
+        try mountFileSystem(
+            "none", nil, path, COVEY_MOUNT_REMOUNT | COVEY_MOUNT_BIND | COVEY_MOUNT_READ_ONLY | COVEY_MOUNT_NO_DEV)
+    }
+
     /// Changes what is mounted at a path. If that is `/run`, the agent's files stay visible below it.
     static func changeMount(at path: String, _ change: () throws(SystemError) -> Void) throws(SystemError) {
         guard path == "/run" else { return try change() }
@@ -72,6 +78,8 @@ enum MountLayout {
         }
         let flags = COVEY_MOUNT_NO_SUID | COVEY_MOUNT_NO_DEV
         for (type, path) in [("tmpfs", "/dev/shm"), ("mqueue", "/dev/mqueue"), ("cgroup2", "/sys/fs/cgroup")] {
+            // A member in another's IPC namespace has that one's already.
+            if path == "/dev/shm", Membership.current != nil, fileExists(path) { continue }
             attempt { () throws(SystemError) in
                 try makeFolder(path, mode: 0o755)
                 try mountFileSystem(type, type, path, type == "tmpfs" ? flags : flags | COVEY_MOUNT_NO_EXEC)

@@ -107,7 +107,7 @@ extension MachineDisks {
         case .raw:
             let users = DiskUsers.find(device)
             guard users.isEmpty else { throw busy(disk.path, users) }
-        case .share: throw CoveyError(.invalid, "\(disk.path) is not a disk")
+        case .share, .copy, .null: throw CoveyError(.invalid, "\(disk.path) is not a disk")
         }
         // What is mounted elsewhere, or part of another device, is held for itself alone.
         let held = open(device, O_RDONLY | O_EXCL | O_CLOEXEC)

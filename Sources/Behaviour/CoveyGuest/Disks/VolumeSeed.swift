@@ -13,6 +13,8 @@ struct VolumeSeed {
     let path: String
     /// Whether files are copied, or only the owner and mode.
     let copiesContent: Bool
+    /// Whether a volume that was used before is seeded again while it is empty.
+    var repeats = false
 
     private var marker: String { "\(path)/.covey-seeding" }
 
@@ -23,17 +25,26 @@ struct VolumeSeed {
             && (try? listFolder(path))?.count == 1
     }
 
+    private var isEmpty: Bool { (try? FileFacts(path))?.size ?? .max <= 4096 && (try? listFolder(path)) == [] }
+
     /// Seeds the volume if it is new. Errors: ``ErrorCode/exhausted`` if the content does not fit.
     func run() throws(CoveyError) {
         do {
+            // Members of one kernel may start at the same time.
+            let root = try openFile(path, [.readOnly, .directory])
+            defer { _ = flock(root.raw, LOCK_UN) }
+            guard isNew || fileExists(marker) || repeats && isEmpty else { return }
+            try check("flock", path) { flock(root.raw, LOCK_EX) }
             if isNew { try check("rename", marker) { rename("\(path)/lost+found", marker) } }
+            let isFirstUse = fileExists(marker)
+            if repeats, isEmpty { try makeFolder(marker) }
             guard fileExists(marker) else { return }
             // A bind mount of the root shows the image without anything that is mounted on it.
             let image = "/run/covey/image"
             try makeFolder(image)
             try mountFileSystem("/", nil, image, COVEY_MOUNT_BIND)
             defer { _ = covey_unmount(image, COVEY_UNMOUNT_DETACH) }
-            try fill(from: image + path)
+            try fill(from: image + path, isFirstUse: isFirstUse)
             try check("rmdir", marker) { rmdir(marker) }
             try syncFolder(path)
         } catch {
@@ -45,8 +56,17 @@ struct VolumeSeed {
         }
     }
 
-    private func fill(from source: String) throws {
+    /// A new volume that cannot be written shows the files that it would have been given.
+    func showImageIfNew() throws(SystemError) {
+        guard isNew else { return }
+        try check("umount", path) { covey_unmount(path, 0) }
+        try mountFileSystem(path, nil, path, COVEY_MOUNT_BIND)
+    }
+
+    private func fill(from source: String, isFirstUse: Bool) throws {
         guard let facts = try? FileFacts(source), facts.kind == .folder else { return }
+        // A bare mount point must not undo the owner that a setup container has given an empty volume.
+        if !isFirstUse, facts.user == 0, try listFolder(source).isEmpty { return }
         if copiesContent, try !listFolder(source).isEmpty { try copy(source) }
         try check("chown", path) { chown(path, facts.user, facts.group) }
         try check("chmod", path) { chmod(path, facts.mode) }

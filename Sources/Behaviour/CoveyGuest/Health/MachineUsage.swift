@@ -14,7 +14,10 @@ enum MachineUsage {
                 usage?.diskTotal = Int64(clamping: disk.f_blocks &* disk.f_frsize)
                 usage?.diskUsed = Int64(clamping: (disk.f_blocks &- disk.f_bfree) &* disk.f_frsize)
             }
-            if let usage { return usage }
+            if var usage {
+                MemberGroup.own?.narrow(&usage)
+                return usage
+            }
         } catch {
             throw error.coveyError
         }

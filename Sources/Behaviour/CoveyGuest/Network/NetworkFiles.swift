@@ -15,7 +15,7 @@ enum NetworkFiles {
     private static let kept = "\(folder)/hosts.image"
 
     /// Writes the files and sees to it that they are seen; what fails is on the console.
-    static func write(hostname: String?, _ network: GuestNetwork?) {
+    static func write(hostname: String?, _ network: GuestNetwork?, _ options: ResolverOptions?) {
         attempt { () throws(SystemError) in
             try makeFolder(folder, mode: 0o755)
             if !fileExists(kept) { try fill(kept, kept(of: (try? readText("/etc/hosts")) ?? "", hostname: hostname)) }
@@ -23,7 +23,7 @@ enum NetworkFiles {
         let image = (try? readText(kept)) ?? ""
         var files = [("hosts", hosts(hostname, network?.hosts ?? []) + image)]
         if let hostname { files.append(("hostname", "\(hostname)\n")) }
-        if let network, !network.resolvers.isEmpty { files.append(("resolv.conf", resolver(network))) }
+        if let network, !network.resolvers.isEmpty { files.append(("resolv.conf", resolver(network, options))) }
         for (name, text) in files {
             attempt { () throws(SystemError) in try overlay(name, text, at: "/etc/\(name)") }
         }
@@ -96,9 +96,14 @@ enum NetworkFiles {
     }
 
     /// What resolvers of every kind understand; they look at three servers and not more. Source: resolv.conf(5).
-    static func resolver(_ network: GuestNetwork) -> String {
-        var lines = network.resolvers.prefix(3).map { "nameserver \($0)" }
-        if !network.searchDomains.isEmpty { lines.append("search \(network.searchDomains.joined(separator: " "))") }
+    static func resolver(_ network: GuestNetwork, _ options: ResolverOptions? = nil) -> String {
+        let own = options ?? ResolverOptions()
+        var servers = network.resolvers
+        if !own.servers.isEmpty { servers = (own.onLoopback ? [LoopbackResolver.address] : []) + own.servers }
+        let domains = own.searchDomains.isEmpty ? network.searchDomains : own.searchDomains.filter { $0 != "." }
+        var lines = servers.prefix(3).map { "nameserver \($0)" }
+        if !domains.isEmpty { lines.append("search \(domains.joined(separator: " "))") }
+        if !own.options.isEmpty { lines.append("options \(own.options.joined(separator: " "))") }
         return lines.map { $0 + "\n" }.joined()
     }
 }

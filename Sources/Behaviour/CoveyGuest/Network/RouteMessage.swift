@@ -59,6 +59,14 @@ struct RouteMessage: Equatable {
         return message
     }
 
+    /// Moves a link to a process's network namespace (`IFLA_NET_NS_PID`). The kernel fills in a `%d` of the name.
+    static func move(_ index: UInt32, toNamespaceOf process: Int32, named name: String) -> RouteMessage {
+        var message = link(index, isUp: false)
+        message.netlink.add(19, process)
+        message.netlink.add(3, text: name)
+        return message
+    }
+
     /// Gives a link an address; one that it has stays. Covey gives each away once, so that nobody need be asked for it.
     static func add(_ address: LinkAddress, to index: UInt32) -> RouteMessage {
         address.message(.addAddress, [.acknowledge, .replace, .create], index)

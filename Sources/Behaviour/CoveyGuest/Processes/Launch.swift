@@ -12,6 +12,8 @@ struct ProgramDefaults {
     var resetsOOMScore = false
     var limits: [ResourceLimit] = []
     var stopSignal = SIGTERM
+    /// Supplementary groups, by name or number.
+    var groups: [String] = []
     /// Starts the VM's command, and knows the namespace that other processes join; nil unless the agent is the init.
     var main: MainProcess?
     /// Whether the VM has neither a main process nor an init.
@@ -37,9 +39,12 @@ extension ProgramDefaults {
         folder = runtime.workingDirectory ?? configuration.image.workingDirectory
         user = runtime.user ?? configuration.image.user
         limits = runtime.ulimits
+        groups = runtime.groups
         stopSignal = (runtime.stopSignal ?? configuration.image.stopSignal).flatMap(LinuxSignal.number) ?? SIGTERM
         isIdle = configuration.purpose == .idle
-        if getpid() == 1 { main = MainProcess(noInit: runtime.noInit) }
+        if getpid() == 1 {
+            main = MainProcess(noInit: runtime.noInit, needsNamespace: configuration.hidesOtherProcesses)
+        }
         self.resetsOOMScore = resetsOOMScore
     }
 }
@@ -71,8 +76,15 @@ func launch(_ request: GuestExecRequest, _ defaults: ProgramDefaults) throws(Lau
     let program = request.program
     guard let name = program.arguments.first, !name.isEmpty else { throw LaunchFailure(127, "no command was given") }
     let user = program.user ?? defaults.user
-    guard let identity = Accounts.ofThisRoot().identity(user) else {
+    let accounts = Accounts.ofThisRoot()
+    guard var identity = accounts.identity(user) else {
         throw LaunchFailure(125, "the VM has no user or group \(user ?? "root")")
+    }
+    for name in defaults.groups {
+        guard let group = accounts.identity(":\(name)")?.group else {
+            throw LaunchFailure(125, "the VM has no group \(name)")
+        }
+        if !identity.groups.contains(group) { identity.groups.append(group) }
     }
     var environment = defaults.environment.merging(program.environment) { $1 }
     if environment["PATH"] == nil { environment["PATH"] = defaultSearchPath }

@@ -11,13 +11,18 @@ final class MainProcess {
     static let initArgument = "--namespace-init"
 
     private let noInit: Bool
+    private let needsNamespace: Bool
     /// The minimal init; nil without one.
     private(set) var initProcess: Int32?
 
     /// A pidfd of the namespace's first process, for execs to join; nil without a namespace.
     private(set) var namespace: Int32?
 
-    init(noInit: Bool) { self.noInit = noInit }
+    /// - Parameter needsNamespace: Whether root gets a PID namespace too.
+    init(noInit: Bool, needsNamespace: Bool) {
+        self.noInit = noInit
+        self.needsNamespace = needsNamespace
+    }
 
     /// Starts the command. ``release()`` must follow when it has exited or failed to start.
     func start(_ command: Spawn) throws(LaunchFailure) -> (pid: Int32, pidfd: Int32) {
@@ -29,7 +34,7 @@ final class MainProcess {
             namespace = fcntl(started.pidfd, F_DUPFD_CLOEXEC, 3)
             return started
         }
-        if command.identity.user == 0 {
+        if command.identity.user == 0, !needsNamespace {
             for stream in 0...2 { dup2(command.descriptors[stream], Int32(stream)) }
             let block: [UInt8] = command.environment.flatMap { Array($0.utf8) + [0] }
             if covey_show_environment(block, block.count) != 0 { agentLog("\(SystemError("prctl", "PR_SET_MM"))") }
@@ -58,7 +63,9 @@ final class MainProcess {
         (initProcess, namespace) = (started.pid, started.pidfd)
         // The kernel gives /proc/PID/fd to the user at the end of the exec, after it has resumed this process.
         let deadline = ContinuousClock.now + .seconds(5)
-        while (try? FileFacts("/proc/\(started.pid)/fd"))?.user == 0, ContinuousClock.now < deadline {
+        while command.identity.user != 0, (try? FileFacts("/proc/\(started.pid)/fd"))?.user == 0,
+            ContinuousClock.now < deadline
+        {
             // The VM is booting: the agent's one thread has nothing else to do.
             usleep(500)
         }

@@ -15,6 +15,8 @@ final class OOMWatch {
     private static let aftermath = Duration.seconds(5)
 
     private let memory: ByteCount
+    /// How many kills in a shared kernel were this member's.
+    private var counted: Int64 = 0
     private let log: FileDescriptor
     private let tell: (GuestEvent) -> Void
     private var kills: [(victim: Victim, time: ContinuousClock.Instant)] = []
@@ -51,7 +53,7 @@ final class OOMWatch {
         for _ in 0..<4096 {
             do throws(SystemError) {
                 guard let record = try readSome(log.raw, limit: 8192), !record.isEmpty else { return }
-                guard let victim = OOMWatch.victim(in: record) else { continue }
+                guard let victim = ownVictim(in: record) else { continue }
                 if kills.count == 64 { kills.removeFirst() }
                 kills.append((victim, .now))
                 report()
@@ -62,10 +64,22 @@ final class OOMWatch {
         }
     }
 
+    /// The log of a shared kernel has the victims of all members, and each member's cgroup counts its own.
+    private func ownVictim(in record: [UInt8]) -> Victim? {
+        guard let group = MemberGroup.own else {
+            return Self.victim(in: record)
+        }
+        guard let victim = Self.victim(in: record) ?? Self.victim(in: record, cause: "Memory cgroup out of memory"),
+            group.number("oom_kill", in: "memory.events") > counted
+        else { return nil }
+        counted += 1
+        return victim
+    }
+
     /// The victim that a record of `/dev/kmsg` names. Kills for a cgroup's own limit are not the VM's lack of memory.
     /// Source: Linux, mm/oom_kill.c.
-    static func victim(in record: [UInt8]) -> Victim? {
-        let prefix = ";Out of memory: Killed process ".utf8
+    static func victim(in record: [UInt8], cause: String = "Out of memory") -> Victim? {
+        let prefix = ";\(cause): Killed process ".utf8
         let text = record.drop { $0 != UInt8(ascii: ";") }
         guard text.starts(with: prefix) else { return nil }
         let rest = text.dropFirst(prefix.count)

@@ -43,6 +43,8 @@ extension NodeAgent {
         vm.post(Reconcile())
         do {
             try await withDeadline(limit, "stopping the VM") { [supervisor] in
+                try await run.member?.waitForExit()
+                guard run.member == nil else { return }
                 _ = try await ifFound { try await supervisor.waitForExit(run.vmm.handle.processName) }
             }
             (outcome.isDone, outcome.phase) = (true, .stopped)

@@ -70,13 +70,15 @@ package final class NodeAgent: Sendable {
             node: node, repositories: repositories, images: host.images, drivers: services.drivers,
             layers: services.layers, templates: services.templates, snapshots: services.snapshotFiles)
         quarantine = Quarantine(
-            inventory: services.inventory, supervisor: host.supervisor, loans: services.loans, disks: host.disks,
+            inventory: services.inventory, supervisor: host.supervisor, kernels: services.kernels,
+            loans: services.loans, disks: host.disks,
             layers: services.layers, snapshots: services.snapshotFiles)
         dataTransfers = host.peers.map { [services, snapshotTransfer] in
             TransferController(services, peers: $0, snapshots: snapshotTransfer)
         }
         incoming = IncomingMachines(services, transfers: dataTransfers)
         services.diskCopies.findWorkers { [weak self] machine in self?.worker(machine)?.vm }
+        services.kernels.findWorkers { [weak self] machine in self?.worker(machine)?.vm }
         services.loans.whenReturned { [weak self] machine in self?.worker(machine)?.vm.post(Reconcile()) }
     }
 
@@ -103,8 +105,10 @@ package final class NodeAgent: Sendable {
             }
         }
         let interruptedCopies = try await services.diskCopies.open()
+        try await services.kernels.load()
         let change = StoreChange(
-            inventory: services.inventory, disks: services.host.disks, supervisor: supervisor, outputs: taskOutputs)
+            inventory: services.inventory, disks: services.host.disks, supervisor: supervisor,
+            kernels: services.kernels, outputs: taskOutputs)
         try await node.overOutages { try await change.apply() }
         if services.host.peers != nil { try await incoming.open() }
         try await forgetFinishedRuns()
@@ -128,6 +132,7 @@ package final class NodeAgent: Sendable {
             group.addTask {
                 try await self.services.disk.run(changed: self.wakeActive, collect: self.taskOutputs.collect)
             }
+            group.addTask { await self.services.kernels.run() }
             group.addTask { try await self.snapshots.run() }
             group.addTask { try await self.pools.run() }
             group.addTask { try await self.backups.run() }
@@ -159,11 +164,13 @@ package final class NodeAgent: Sendable {
                         try await services.templates.sweep(keepingFor: listing.items)
                     }
                     hasSwept = true
+                    listing.items.forEach(services.seating.observe)
                     wake(listing.items, &group)
                     listing.items.forEach(backups.scheduler.observe)
                 case .updated(let machine):
                     if machine.spec.task == nil { services.recorder.note(.vm, machine.metadata.id) }
                     backups.scheduler.observe(machine)
+                    services.seating.observe(machine)
                     await networks.changed(machine)
                     let vm = serve(machine.metadata.id, &group)
                     vm.store.expire()
@@ -171,6 +178,7 @@ package final class NodeAgent: Sendable {
                     vm.run?.interruptIfDue(for: machine, clock: node.clock)
                 case .removed(let id):
                     services.recorder.note(.vm, id)
+                    services.seating.forget(id)
                     await networks.removed(id)
                     workersChanged.notify()
                     worker(id)?.vm.store.expire()

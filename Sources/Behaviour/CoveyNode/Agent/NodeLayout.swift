@@ -94,6 +94,9 @@ package struct NodeLayout: Hashable, Sendable {
     package var runs: String { "\(run)/vm" }
     /// The sockets of one run. It takes the tail of the id: socket paths end at 107 bytes.
     package func runFolder(_ id: MachineID, _ generation: Int64) -> String { "\(runs)/\(id.tail(12))-\(generation)" }
+    /// The records and sockets of shared kernels. The name is short, as socket paths are limited.
+    var kernels: String { "\(run)/sk" }
+    func kernel(_ id: String) -> String { "\(kernels)/\(id)" }
     /// The tmpfs that held guest memories under older daemons.
     package var memory: String { "\(run)/memory" }
     /// The memory of one run.
@@ -103,7 +106,7 @@ package struct NodeLayout: Hashable, Sendable {
     package var folders: [(path: String, mode: UInt32)] {
         [
             (machines, 0o700), (templates, 0o700), (snapshots, 0o700), (layers, 0o700), (run, 0o700), (runs, 0o700),
-            (memory, 0o711), (copies, 0o700), (tasks, 0o700), (inventory, 0o700), (diskCopies, 0o700),
+            (memory, 0o711), (copies, 0o700), (tasks, 0o700), (inventory, 0o700), (diskCopies, 0o700), (kernels, 0o700),
         ]
     }
 }

@@ -21,6 +21,9 @@ final class NodeServices: Sendable {
     let snapshotFiles: SnapshotFiles
     let cloner: DiskCloner
     let diskCopies: DiskCopies
+    let kernels: SharedKernels
+    let seating: KernelSeating
+    let shares: ShareServers
     let spool: UploadSpool
     let builder: ArtifactBuilder
     let artifacts: LocalArtifacts
@@ -68,6 +71,9 @@ final class NodeServices: Sendable {
             idle: IdleDisks(
                 node: node, machines: machines, records: repositories.volumes, disks: host.disks, images: host.images,
                 volumes: host.volumes, loans: loans, gate: volumeGate))
+        kernels = SharedKernels(node, host: host, machines: machines, copies: diskCopies)
+        seating = KernelSeating(node, machines: machines, kernels: kernels, host: host)
+        shares = ShareServers(node: node, kernels: kernels, server: host.folders, supervisor: host.supervisor)
         spool = UploadSpool(
             node: node, images: repositories.images, kernels: repositories.kernels, snapshots: repositories.snapshots)
         builder = ArtifactBuilder(
@@ -81,7 +87,7 @@ final class NodeServices: Sendable {
         copyGuests = CopyGuests(
             CopyGuestLauncher(
                 node, machines: machines, artifacts: artifacts, volumes: volumeDisks, gate: volumeGate, loans: loans,
-                disks: rootDisks, drivers: drivers, guests: host.guests, supervisor: host.supervisor),
-            logger: node.logger)
+                disks: rootDisks, drivers: drivers, guests: host.guests, seating: seating, shares: shares),
+            on: node)
     }
 }

@@ -31,6 +31,7 @@ private struct LeakList {
 struct Quarantine: Sendable {
     let inventory: NodeInventory
     let supervisor: any ProcessSupervisor
+    let kernels: SharedKernels
     let loans: DiskLoans
     let disks: any MachineDiskStore
     let layers: DiskLayers
@@ -62,7 +63,7 @@ struct Quarantine: Sendable {
         for record in machines.setAside + runs.setAside {
             found.add(.record, "\(record.key)", at: "\(record.key)", "the record cannot be read: \(record.reason)")
         }
-        for process in try await supervisor.processes() {
+        for process in try await supervisor.processes() where !kernels.holds(process: process.name) {
             guard let (run, what) = Self.run(of: process.name), !current.contains(run) else { continue }
             let state = process.end == nil ? "running" : "exited"
             found.add(

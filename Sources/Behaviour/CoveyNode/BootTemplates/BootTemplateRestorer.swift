@@ -76,7 +76,7 @@ final class BootTemplateRestorer: Sendable {
     private func sharedMemory(of template: BootTemplate, for plan: LaunchPlan) async throws -> SharedDescriptor? {
         let left = try await node.pool.run { [memoryLeft] in try memoryLeft() }
         // virtiofsd has to map the memory too.
-        guard plan.shares.isEmpty, plan.memory <= Self.largestSharing,
+        guard plan.shares.isEmpty, !plan.expectsMembers, plan.memory <= Self.largestSharing,
             left.map({ $0 >= plan.memory.costWithTemplate }) ?? true
         else {
             return nil

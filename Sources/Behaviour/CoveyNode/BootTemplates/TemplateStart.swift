@@ -34,7 +34,10 @@ final class TemplateStart: ReconcileHook, PoststopHook {
         return launched
     }
 
-    func poststop(_ handle: MachineHandle) { templates.noteBooted(vm.id) }
+    func poststop(_ handle: MachineHandle) {
+        unproven = nil
+        templates.noteBooted(vm.id)
+    }
 
     func reconcile(_ machine: VirtualMachine) async throws {
         guard let run = vm.run else { return templates.noteBooted(vm.id) }

@@ -16,7 +16,9 @@ struct CopyGuest: Sendable {
 
     /// The session with its agent.
     let session: any GuestSession
-    fileprivate let handle: MachineHandle
+    /// Whether it waits a moment for the next copy. Docker's clients send one file after the other.
+    let lingers: Bool
+    fileprivate let vmm: any RunningVMM
     fileprivate let undo: UndoList
 }
 
@@ -32,13 +34,15 @@ struct CopyGuestLauncher: Sendable {
     private let rootDisks: RootDiskProvider
     private let drivers: Drivers
     private let guests: any GuestConnector
+    private let seating: KernelSeating
+    private let shares: ShareServers
     private let supervisor: any ProcessSupervisor
     private let generation = CopyGuest.generation
 
     init(
         _ node: NodeContext, machines: NodeMachines, artifacts: LocalArtifacts, volumes: VolumeDisks, gate: VolumeGate,
         loans: DiskLoans, disks: RootDiskProvider, drivers: Drivers, guests: any GuestConnector,
-        supervisor: any ProcessSupervisor
+        seating: KernelSeating, shares: ShareServers
     ) {
         self.node = node
         self.machines = machines
@@ -50,7 +54,9 @@ struct CopyGuestLauncher: Sendable {
         rootDisks = disks
         self.drivers = drivers
         self.guests = guests
-        self.supervisor = supervisor
+        self.seating = seating
+        self.shares = shares
+        supervisor = shares.supervisor
     }
 
     /// Boots a guest. Returns nil if the VM is no longer stopped, or its image or kernel is not ready yet.
@@ -69,7 +75,11 @@ struct CopyGuestLauncher: Sendable {
     /// Unmounts the disks and removes the guest. Errors: it did not power off, so writes may be lost.
     func shutDown(_ guest: CopyGuest) async throws {
         do {
-            try await powerOff(guest.session, guest.handle, within: .seconds(120))
+            if guest.vmm is MemberVMM {
+                try await guest.session.flush(within: .seconds(120))
+            } else {
+                try await powerOff(guest.session, guest.vmm.handle, within: .seconds(120))
+            }
         } catch {
             await run(guest.undo)
             throw error
@@ -80,9 +90,37 @@ struct CopyGuestLauncher: Sendable {
     private func boot(_ id: MachineID, _ undo: UndoList) async throws -> CopyGuest? {
         // Before the loan, whose end would wake the worker and with it the caller.
         let seen = try await machines.get(id)
-        guard try seen.allowsCopyGuest(), let artifacts = try await artifacts.forBoot(of: seen),
-            let machine = try await reserve(seen, undo)
-        else { return nil }
+        guard try seen.allowsCopyGuest(), let artifacts = try await artifacts.forBoot(of: seen) else { return nil }
+        let deadline = node.clock.uptime() + node.settings.copyWaitLimit
+        while node.clock.uptime() < deadline {
+            // Compose fills the containers of one volume at the same time.
+            func isFree() -> Bool {
+                seen.spec.kernelSharing == nil
+                    || !seen.spec.declaredVolumes.contains {
+                        $0.volumeID.map { [mount = $0] in gate.isBusy($0, readOnly: mount.readOnly) } == true
+                    }
+            }
+            var guest: CopyGuest?
+            if isFree() {
+                let hasTried = try await seating.withSeat(for: seen, isCopyGuest: true) { seat in
+                    guard isFree() else { return false }
+                    guest = try await boot(seen, artifacts, seat.kernel == nil ? KernelSeat() : seat, undo)
+                    return true
+                }
+                if hasTried == true { return guest }
+            }
+            try await node.clock.sleep(.milliseconds(200))
+        }
+        throw CoveyError(
+            .conflict, "a volume of vm \(seen.metadata.name) is busy", remedy: "try again", retryable: true)
+    }
+
+    private func boot(_ seen: VirtualMachine, _ artifacts: BootArtifacts, _ seat: KernelSeat, _ undo: UndoList)
+        async throws -> CopyGuest?
+    {
+        let id = seen.metadata.id
+        guard let reserved = try await reserve(seen, undo) else { return nil }
+        let (machine, covers) = try await withReachableMounts(reserved)
         if machine.status.replica != nil || machine.status.backup?.generation != nil {
             try await machines.writer(id).updateStatus { status in
                 status.replica?.outdated = true
@@ -91,10 +129,11 @@ struct CopyGuestLauncher: Sendable {
         }
         try await removeVMM(of: id)
         undo.add { try await disks.release(at: node.layout.disk(id)) }
-        let driver = try drivers.named(await drivers.selecting(for: machine.spec, kernel: artifacts.kernel).driver)
-        let (plans, mounts) = try await provision(machine, artifacts, driver.name)
+        let selected = await drivers.selecting(for: machine.spec, kernel: artifacts.kernel)
+        let driver = try drivers.named(seat.kernel?.record.handle.driver ?? selected.driver)
+        let (plans, mounts) = try await provision(machine, artifacts, driver.name, seat)
         let folder = node.layout.runFolder(id, generation)
-        let plan = LaunchPlan(
+        var plan = LaunchPlan(
             machine: id, name: machine.metadata.name, instance: node.instance, runGeneration: generation,
             accelerator: try await drivers.accelerator(for: machine, on: driver), cpus: 1,
             memory: min(machine.spec.memory, CopyGuest.memory), kernel: artifacts.kernel.elf,
@@ -109,16 +148,59 @@ struct CopyGuestLauncher: Sendable {
             try HandleFile.write(intent, to: path)
             try makeFolder(folder)
         }
-        let vmm = try await driver.launch(plan)
+        let layout = try await shares.layout(of: machine, run: generation, seat: seat)
+        try await shares.start(layout, for: &plan, seat: seat)
+        if plan.shares.count > driver.slots(with: artifacts.kernel) {
+            plan.slots = driver.slots(with: artifacts.kernel)
+        }
+        let vmm: any RunningVMM =
+            if let kernel = seat.kernel {
+                try await kernel.join(plan, spec: MachineSpec(image: "", memory: CopyGuest.memory), shares: layout)
+            } else { try await driver.launch(plan) }
         undo.add { await vmm.detach() }
         try await node.pool.run { try HandleFile.write(vmm.handle, to: path) }
         try await vmm.resume()
         let session = try await guests.connect(to: vmm.handle.guestSocket, deadline: node.settings.readyLimit)
         undo.add { await session.close() }
         if let problem = session.hello.problem { throw problem }
+        var runtime = RuntimeOptions()
+        runtime.tmpfs = covers.map { TmpfsMount(path: $0, options: ["ro"]) }
         try await session.configure(
-            GuestConfiguration(clock: node.clock.now(), purpose: .idle, image: artifacts.configuration, mounts: mounts))
-        return CopyGuest(session: session, handle: vmm.handle, undo: undo)
+            GuestConfiguration(
+                clock: node.clock.now(), purpose: .idle, image: artifacts.configuration,
+                mounts: mounts + layout.guestMounts,
+                runtime: runtime.unlessDefault))
+        return CopyGuest(session: session, lingers: machine.spec.kernelSharing != nil, vmm: vmm, undo: undo)
+    }
+
+    /// The VM with the volumes and shares that its guest can mount, and the paths of the other volumes. Those are covered,
+    /// so that a write fails instead of being hidden at the next start.
+    private func withReachableMounts(_ original: VirtualMachine) async throws -> (VirtualMachine, covers: [String]) {
+        var machine = original
+        var covers: [String] = []
+        for mount in original.spec.unclaimedVolumes {
+            if try await isReachable(mount, for: original) {
+                machine.spec.volumes.append(mount)
+            } else {
+                covers.append(mount.path)
+            }
+        }
+        machine.spec.shares = []
+        for share in original.spec.shares where await shares.server.inspect(share, reading: nil) != nil {
+            machine.spec.shares.append(share)
+        }
+        return (machine, covers)
+    }
+
+    /// The seat has accounted for the VMs that can share a kernel with this one.
+    private func isReachable(_ mount: VolumeMount, for machine: VirtualMachine) async throws -> Bool {
+        let volume = try await volumes.volume(mount)
+        for user in volume.spec.attachments {
+            guard let other = try await ifFound({ try await machines.get(user.machine) }) else { continue }
+            let isHeld = other.status.mayUse(volume.metadata.id) || other.spec.isHighlyAvailable
+            if isHeld, !machine.spec.mayShareKernel(with: other.spec) { return false }
+        }
+        return volume.status.node ?? node.id == node.id
     }
 
     /// Reserves the root disk and the volumes, and then reads the VM again: a concurrent start, snapshot or detach either
@@ -133,7 +215,7 @@ struct CopyGuestLauncher: Sendable {
         let id = seen.metadata.id
         guard await loans.acquireExclusively(id) else { throw busy("the disk of vm \(seen.metadata.name)") }
         undo.add { loans.release(id) }
-        for mount in seen.spec.volumes where !mount.leaving {
+        for mount in seen.spec.declaredVolumes where !mount.leaving {
             guard let volume = mount.volumeID else { continue }
             guard gate.acquire(volume, readOnly: mount.readOnly) else {
                 throw busy("volume \(mount.volume)")
@@ -141,11 +223,12 @@ struct CopyGuestLauncher: Sendable {
             undo.add { gate.release(volume, readOnly: mount.readOnly) }
         }
         let machine = try await machines.get(id)
-        return try machine.allowsCopyGuest() && machine.spec.volumes == seen.spec.volumes ? machine : nil
+        return try machine.allowsCopyGuest() && Set(machine.spec.declaredVolumes) == Set(seen.spec.declaredVolumes)
+            ? machine : nil
     }
 
     private func provision(
-        _ machine: VirtualMachine, _ artifacts: BootArtifacts, _ driver: DriverName
+        _ machine: VirtualMachine, _ artifacts: BootArtifacts, _ driver: DriverName, _ seat: KernelSeat
     ) async throws -> ([DiskPlan], [GuestMount]) {
         let id = machine.metadata.id
         try await node.pool.run { try makeFolder(node.layout.folder(id)) }
@@ -157,7 +240,7 @@ struct CopyGuestLauncher: Sendable {
         var attached: [VolumeID] = []
         for mount in machine.spec.volumes where !mount.leaving {
             let volume = try await volumes.volume(mount)
-            plans.append(try await volumes.disk(of: volume, mount, slot: nil))
+            plans.append(try await volumes.disk(of: volume, seat.opening(mount), slot: nil))
             attached.append(volume.metadata.id)
         }
         let mounts = try await volumes.guestMounts(of: machine, attached: attached)
@@ -190,9 +273,11 @@ struct CopyGuestLauncher: Sendable {
             try await supervisor.kill(name)
             try await supervisor.forget(name)
         case .handle(let handle):
+            if try await shares.kernels.leave(handle) { break }
             let driver = try drivers.named(handle.driver)
             try await withDeadline(.seconds(20), "removing the VMM") { try await driver.destroy(handle) }
         }
+        try await shares.stop(id, generation)
         try await disks.release(at: node.layout.disk(id))
         try await node.pool.run {
             try removeTree(node.layout.runFolder(id, generation))
@@ -214,7 +299,7 @@ struct CopyGuestLauncher: Sendable {
                 steps.add {
                     let path = node.layout.copyGuestHandle(id)
                     guard case .handle(let handle) = try await node.pool.run({ _ in HandleFile.read(path) }),
-                        handle.process.pid != 0
+                        handle.process.pid != 0, handle.hasJoined != true
                     else { return }
                     let session = try await guests.connect(to: handle.guestSocket, deadline: .seconds(10))
                     try await powerOff(session, handle, within: .seconds(20))

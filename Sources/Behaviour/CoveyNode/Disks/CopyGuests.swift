@@ -7,13 +7,19 @@ internal import Synchronization
 /// A node's copy guests. Concurrent copies of one VM share its guest, and the last one shuts it down.
 final class CopyGuests: Sendable {
     let launcher: CopyGuestLauncher
+    /// How long a guest that lingers waits for the next copy.
+    private static let patience = Duration.seconds(2)
+
+    private let clock: NodeClock
     private let logger: Logger
+    private let timers = Mutex<[MachineID: Task<Void, Never>]>([:])
     private let active = Mutex<[MachineID: (guest: CopyGuest, users: Int)]>([:])
     private let transitions = Turns<MachineID>()
 
-    init(_ launcher: CopyGuestLauncher, logger: Logger) {
+    init(_ launcher: CopyGuestLauncher, on node: NodeContext) {
         self.launcher = launcher
-        self.logger = logger
+        clock = node.clock
+        logger = node.logger
     }
 
     /// Runs `body` with a session in the VM's copy guest. Returns false, without running it, if
@@ -58,11 +64,30 @@ final class CopyGuests: Sendable {
     }
 
     private func leave(_ id: MachineID) async throws {
-        try await transitions.run(id) {
-            let unused = active.withLock { active -> CopyGuest? in
-                active[id]?.users -= 1
-                return active[id]?.users == 0 ? active.removeValue(forKey: id)?.guest : nil
+        let guest = active.withLock { $0[id]?.guest }
+        guard let guest, guest.lingers else {
+            active.withLock { $0[id]?.users -= 1 }
+            return try await endIfIdle(id)
+        }
+        defer {
+            active.withLock { $0[id]?.users -= 1 }
+            let timer = Task {
+                do { try await clock.sleep(Self.patience) } catch { return }
+                timers.withLock { $0[id] = nil }
+                do { try await Task { try await endIfIdle(id) }.value } catch {
+                    logger.warning("copy guest killed", metadata: ["vm": "\(id)", "error": "\(error)"])
+                }
             }
+            timers.withLock { $0.updateValue(timer, forKey: id) }?.cancel()
+        }
+        try await guest.session.flush(within: .seconds(120))
+    }
+
+    /// Shuts down a VM's guest unless a copy uses it.
+    func endIfIdle(_ id: MachineID) async throws {
+        guard active.withLock({ $0[id]?.users == 0 }) else { return }
+        try await transitions.run(id) {
+            let unused = active.withLock { $0[id]?.users == 0 ? $0.removeValue(forKey: id)?.guest : nil }
             if let unused { try await launcher.shutDown(unused) }
         }
     }

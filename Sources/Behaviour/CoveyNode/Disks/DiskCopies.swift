@@ -223,7 +223,7 @@ extension CopiedDisks {
 
 extension VirtualMachine {
     /// Whether it has a run, and nothing is about to end, save or move that, or to unplug a disk.
-    fileprivate var isSteady: Bool {
+    var isSteady: Bool {
         [.running, .paused].contains(status.phase) && spec.wanted != .stopped && spec.hold == nil && !status.isKept
             && spec.restartRequest <= status.observedRestart && !spec.endsSuspended && pendingFork == nil
             && pendingMigration == nil && !spec.volumes.contains(where: \.leaving)

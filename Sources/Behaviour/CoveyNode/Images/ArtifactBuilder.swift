@@ -48,7 +48,12 @@ final class ArtifactBuilder: Sendable {
                     .unavailable, "the upload for image \(image.metadata.name) no longer exists",
                     remedy: "register it again", retryable: false)
             }
-            return try await images.make(id, from: .file(path: path, name: name, choices: choices), progress: progress)
+            let readable = try await records.list().items.filter {
+                $0.metadata.tenant == image.metadata.tenant || $0.status.shared
+            }
+            let known = Set(readable.flatMap { $0.status.origin?.blobs ?? [] })
+            return try await images.make(
+                id, from: .file(path: path, name: name, choices: choices, known: known), progress: progress)
         case .machine(let machine, let name, let base):
             return try await cloner.promote(id, machine, name, base, progress)
         case .catalog(let catalog, let name, let insecure):

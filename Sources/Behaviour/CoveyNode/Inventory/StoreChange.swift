@@ -10,6 +10,7 @@ struct StoreChange {
     let inventory: NodeInventory
     let disks: any MachineDiskStore
     let supervisor: any ProcessSupervisor
+    let kernels: SharedKernels
     let outputs: TaskOutputs
 
     private var node: NodeContext { inventory.node }
@@ -89,8 +90,10 @@ struct StoreChange {
 
     /// - Parameter forgets: Whether to clean up as well, because no worker will.
     private func killVMMs(of id: MachineID, _ reason: String, forgets: Bool) async throws {
+        try await kernels.evict(id)
         let prefix = "vm-\(id)-"
-        for process in try await supervisor.processes() where process.name.hasPrefix(prefix) {
+        for process in try await supervisor.processes()
+        where process.name.hasPrefix(prefix) && !kernels.holds(process: process.name) {
             if process.end == nil {
                 node.logger.warning("killing a VM after a restore", metadata: ["vm": "\(id)", "reason": "\(reason)"])
                 try await supervisor.kill(process.name)

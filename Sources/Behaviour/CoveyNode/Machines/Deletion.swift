@@ -50,7 +50,8 @@ struct Deletion {
         visits.forget(vm.id)
         for id in machine.volumesToDiscard.compactMap(\.volumeID) { try await vm.store.discard(volume: id) }
         try vm.faults.reach("delete.removed")
-        try await operations.finishAfterDeletion()
+        try await operations.finishAfterDeletion(
+            startError: machine.spec.removeWhenStopped ? setupError ?? machine.status.lastError : nil)
     }
 
     private func deleteOwnedSnapshots() async throws {

@@ -87,6 +87,8 @@ struct Launch {
     let undo: UndoList
     let stopwatch: Stopwatch
     var plan: LaunchPlan
+    var seat = KernelSeat()
+    var shares = ShareLayout()
 }
 
 /// A worker's hooks, by the point at which they are called.

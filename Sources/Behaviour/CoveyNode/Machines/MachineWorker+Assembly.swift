@@ -13,7 +13,7 @@ extension MachineWorker {
         let expiry = ExpiryHook(vm)
         let pause = PauseHook(vm, operations: operations)
         let boot = HostBootHook(vm: vm)
-        let shares = ShareServers(vm: vm, server: host.folders, supervisor: host.supervisor)
+        let shares = services.shares
         let clone = CloneJob(vm: vm, cloner: services.cloner, operations: operations)
         let merge = MergeJob(vm, layers: layers)
         let snapshots = SnapshotRecorder(
@@ -42,6 +42,8 @@ extension MachineWorker {
             RunDirectoryHook(vm: vm),
             CPULimitHook(tenants: host.repositories.tenants),
             SharesHook(vm, servers: shares),
+            KernelHook(vm: vm, machines: services.machines),
+            InterfacesHook(vm, kernels: services.kernels, networks: networks),
             HostnameHook(vm, networks: networks),
             HotplugHook(
                 vm, volumes: volumes, resizer: DiskResizer(vm: vm, disks: host.disks, images: host.images),
@@ -72,7 +74,8 @@ extension MachineWorker {
         let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + extraHooks)
 
         let cleanup = RunCleanup(
-            vm, hooks: hooks, drivers: drivers, disks: host.disks, channels: channels, supervisor: host.supervisor)
+            vm, hooks: hooks, drivers: drivers, kernels: services.kernels, disks: host.disks, channels: channels,
+            supervisor: host.supervisor)
         let runner = RunSupervisor(
             vm, hooks: hooks, cleanup: cleanup, channels: channels, guests: host.guests, supervisor: host.supervisor,
             operations: operations,
@@ -83,9 +86,10 @@ extension MachineWorker {
             operations: operations, templateStart: templateStart,
             preparation: StartPreparation(
                 vm, artifacts: services.artifacts, volumes: volumes, loans: services.loans,
-                copyGuests: services.copyGuests.launcher, drivers: drivers, disks: services.rootDisks, layers: layers,
+                copyGuests: services.copyGuests, drivers: drivers, disks: services.rootDisks, layers: layers,
                 merge: merge, restored: RestoredVolumes(vm: vm, snapshots: files), revert: revert,
-                hostKeys: services.hostKeys, checkHost: host.preflight))
+                hostKeys: services.hostKeys, checkHost: host.preflight),
+            seating: services.seating)
         let deletion = Deletion(
             vm: vm, hooks: hooks, cleanup: cleanup, operations: operations, copyGuests: services.copyGuests,
             channels: channels, disks: host.disks, templates: templates, snapshots: files, layers: layers,
@@ -95,7 +99,8 @@ extension MachineWorker {
             recovery: Recovery(
                 vm: vm, runner: runner, cleanup: cleanup, saved: saved, operations: operations, boot: boot,
                 arrival: Arrival(vm: vm, copies: services.incoming, disks: host.disks, volumes: host.volumes),
-                revert: revert, early: services.early, drivers: drivers, supervisor: host.supervisor),
+                revert: revert, early: services.early, drivers: drivers, kernels: services.kernels,
+                supervisor: host.supervisor),
             actions: MachineActions(
                 vm: vm, starter: starter, runner: runner, pause: pause, expiry: expiry, suspend: suspend,
                 capture: capture, clone: clone, deletion: deletion),

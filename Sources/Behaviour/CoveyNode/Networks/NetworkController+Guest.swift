@@ -5,6 +5,11 @@ internal import CoveyNetwork
 extension NetworkController {
     /// A guest's interfaces, resolver and hosts entries; nil if its VM has no network.
     func guestNetwork(of machine: VirtualMachine, _ abilities: GuestAbilities) async throws -> GuestNetwork? {
+        if let target = machine.spec.kernelSharing?.network {
+            var network = try await guestNetwork(of: machines.get(target), abilities)
+            network?.interfaces = []
+            return network
+        }
         guard !machine.spec.networks.isEmpty else { return nil }
         guard abilities.contains(.network) else {
             throw CoveyError.agentTooOld(to: "configure networks")

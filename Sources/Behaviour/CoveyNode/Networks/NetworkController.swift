@@ -14,7 +14,7 @@ actor NetworkController {
     private let records: Networks
     private let nodes: Nodes
     private let tenants: Tenants
-    private let machines: NodeMachines
+    let machines: NodeMachines
     private let host: any NetworkHost
     private let names: any NameService
     private let clusterPortWatch: ClusterPortWatch
@@ -218,7 +218,8 @@ actor NetworkController {
         let id = machine.metadata.id
         let before = (named[id], carried[id])
         await note(machine)
-        if carried[id] != nil, let interfaces = named[id] { carried[id] = interfaces }
+        // Other interfaces wait for the worker, which has the VMM close their taps first.
+        if let interfaces = named[id], carried[id]?.map(\.mac) == interfaces.map(\.mac) { carried[id] = interfaces }
         updateDNS(of: id)
         generations["\(id)"] = machine.metadata.generation
         guard before.0 != named[id] || before.1 != carried[id] else { return }

@@ -1,5 +1,6 @@
 internal import CoveyModel
 internal import CoveyNetwork
+internal import CoveyRepositories
 
 extension HostedNetwork {
     init(_ network: Network, _ reach: AddressPolicy?) {
@@ -28,7 +29,7 @@ extension MachineStatus {
 extension VirtualMachine {
     /// Its interfaces, with taps that belong to `owner`.
     func interfaces(owner: UInt32) -> [HostedInterface] {
-        spec.networks.enumerated().compactMap { index, attachment in
+        namedNetworks.enumerated().compactMap { index, attachment in
             guard let network = attachment.networkID, let address = attachment.address, let mac = attachment.mac else {
                 return nil
             }
@@ -39,6 +40,7 @@ extension VirtualMachine {
                 ports: index == 0 ? spec.ports : [], sends: spec.networkLimit,
                 receives: spec.networkLimit, aliases: attachment.aliases)
             interface.isIsolated = spec.runtime?.isolated == true
+            interface.reachesHost = spec.runtime?.reachesHost == true
             return interface
         }
     }

@@ -70,6 +70,10 @@ struct MachineAccess: Sendable {
     /// The pipe that the serial port reads from.
     func consoleInput() throws -> String {
         guard let handle = vm.run?.vmm.handle else { throw CoveyError(.conflict, "the VM is not running") }
+        guard handle.hasJoined != true else {
+            throw CoveyError(
+                .unsupported, "a VM that has joined a shared kernel has no console", remedy: "use covey exec")
+        }
         guard let path = handle.consoleInput else {
             throw CoveyError(
                 .unsupported, "the VM's console accepts no input: the VM was started by an older daemon",

@@ -56,7 +56,10 @@ extension VirtualMachine {
         for part in path.split(separator: "/") where part != "." {
             if part == ".." { _ = parts.popLast() } else { parts.append(part) }
         }
-        let disks = spec.volumes.map(\.path) + [spec.scratch?.path].compactMap { $0 }
+        var disks = spec.volumes.map(\.path) + [spec.scratch?.path].compactMap { $0 }
+        if spec.kernelSharing != nil {
+            disks += spec.unclaimedVolumes.map(\.path) + spec.shares.filter(\.bind).map(\.path)
+        }
         var mounts: [String] = disks + ["/dev", "/proc", "/sys"]
         mounts += spec.shares.map(\.path) + spec.unclaimedVolumes.map(\.path)
         if let runtime = spec.runtime { mounts += runtime.tmpfs.map(\.path) }

@@ -45,6 +45,13 @@ struct SavedMemory: Sendable {
     /// The VMM and the record of its current devices. Errors: why the run's memory cannot be saved.
     func checkSavable(_ machine: VirtualMachine, _ run: ActiveRun) async throws -> (any SavingVMM, RunRecord) {
         let name = machine.metadata.name
+        let mounts = try await RunMounts.read(vm.id, run.generation, on: vm.node)
+        guard run.member == nil, mounts?.writableVolumes.isEmpty != false else {
+            throw CoveyError(
+                .unsupported,
+                "vm \(name) shares its kernel or a volume with other containers, so its memory cannot be saved",
+                remedy: "stop it instead, or remove the others and restart it")
+        }
         guard let vmm = run.vmm as? any SavingVMM else {
             throw CoveyError(
                 .unsupported, "VMs of the \(run.vmm.handle.driver.rawValue) driver cannot be suspended",

@@ -99,7 +99,9 @@ final class VolumeDisks: Sendable {
                 GuestMount(serial: GuestMount.scratchSerial, path: scratch.path, content: .ext4, readOnly: false))
         }
         for mount in machine.spec.volumes where mount.volumeID.map(attached.contains) == true {
-            mounts.append(GuestMount(mount, of: try await volume(mount)))
+            var guest = GuestMount(mount, of: try await volume(mount))
+            guest.seedsWhenEmpty = machine.spec.kernelSharing != nil
+            mounts.append(guest)
         }
         return mounts
     }

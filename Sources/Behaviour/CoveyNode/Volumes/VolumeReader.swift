@@ -42,9 +42,10 @@ struct VolumeReader: Sendable {
 
     /// A suspended VM is none: it has flushed its disks, and waits at the gate to resume.
     private func runningWriter(of volume: Volume) async throws -> VirtualMachine? {
-        guard let user = volume.spec.attachments.first(where: { !$0.readOnly }),
-            let machine = try await ifFound({ try await machines.get(user.machine) })
-        else { return nil }
-        return machine.status.phase.holdsNothing ? nil : machine
+        for user in volume.spec.attachments where !user.readOnly {
+            let machine = try await ifFound { try await machines.get(user.machine) }
+            if machine?.status.phase.holdsNothing == false { return machine }
+        }
+        return nil
     }
 }

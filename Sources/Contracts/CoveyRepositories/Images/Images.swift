@@ -55,7 +55,9 @@ package struct Images: ResourceRepository {
         try Names.checkImage(name)
         return try await core.settle("renaming image \(id)") {
             let loaded = try await table.load(id)
-            if loaded.record.name == name { return loaded.resource }
+            if loaded.record.name == name {
+                return try await table.updateStatus(id) { [now = core.now()] in $0.namedAt = now }
+            }
             var (draft, renamed) = (Draft(), [(loaded, name)])
             func key(_ name: String) -> StoreKey { KeySpace.name(Image.kind, loaded.record.tenant, name) }
             for case let spelling? in [name, ImageName.synonym(of: name)] {

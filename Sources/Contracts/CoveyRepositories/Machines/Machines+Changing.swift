@@ -123,7 +123,7 @@ extension Machines {
             return
         }
         if spec.networks != old.networks {
-            guard loaded.status.phase.holdsNothing else {
+            guard loaded.status.allowsNetworkChange(of: old) else {
                 throw CoveyError(
                     .conflict,
                     "vm \(loaded.record.name) is \(loaded.status.phase.rawValue); its networks can be changed "

@@ -53,7 +53,7 @@ extension Machines {
             draft.expect(loaded.statusEntry)
         }
         for mount in machine.spec.volumes {
-            try await Volumes(core).give(mount, to: metadata.id, name: metadata.name, node: node, &draft)
+            try await Volumes(core).give(mount, to: metadata.id, machine.spec, name: metadata.name, node: node, &draft)
         }
         try await Addresses(core).change([], to: &machine.spec.networks, of: metadata, &draft)
         try await ClusterPortClaims(core: core).change([], for: machine, &draft)

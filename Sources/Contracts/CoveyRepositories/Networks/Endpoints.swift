@@ -17,7 +17,9 @@ package struct Endpoint: Hashable, Codable, Sendable {
     package init(_ machine: VirtualMachine, on node: NodeID) {
         self.machine = machine.metadata.id
         self.node = node
-        (name, tenant, networks) = (machine.metadata.name, machine.metadata.tenant, machine.spec.networks)
+        name = machine.metadata.name
+        tenant = machine.metadata.tenant
+        networks = machine.namedNetworks
     }
 
     static let format = RecordFormat<Endpoint>("endpoint")

@@ -31,7 +31,8 @@ extension Volumes {
                     .conflict, "vm \(name) is being deleted", resource: ResourceReference("vm", name))
             }
             var draft = Draft()
-            let volume = try await give(wanted, to: machine, name: name, node: loaded.record.node, &draft)
+            let volume = try await give(
+                wanted, to: machine, loaded.record.spec, name: name, node: loaded.record.node, &draft)
             try machines.change(&loaded, &draft)
             let told = Happening(
                 .volumeAttached, "volume \(volume.metadata.name) at \(wanted.path)", detail: id.description)
@@ -91,7 +92,8 @@ extension Volumes {
     /// Adds what gives a volume to a machine. Errors: ``ErrorCode/conflict`` where it cannot have it.
     @discardableResult
     func give(
-        _ mount: VolumeMount, to machine: MachineID, name: String, node: NodeID?, _ draft: inout Draft
+        _ mount: VolumeMount, to machine: MachineID, _ spec: MachineSpec, name: String, node: NodeID?,
+        _ draft: inout Draft
     ) async throws -> Volume {
         guard let id = mount.volumeID else {
             throw CoveyError(.internalError, "volume \(mount.volume) was not resolved")
@@ -116,7 +118,16 @@ extension Volumes {
                 .conflict, "volume \(volume) is already attached to vm \(name)",
                 remedy: "detach it first: covey volume detach \(volume) \(name)", resource: resource)
         }
-        if let other = loaded.record.spec.attachments.first(where: { !$0.readOnly || !mount.readOnly }) {
+        for other in loaded.record.spec.attachments where !other.readOnly || !mount.readOnly {
+            // Their node runs them in one kernel, or refuses the second start.
+            if spec.kernelSharing != nil, case let user = try await machines.load(other.machine).resource {
+                if spec.mayShareKernel(with: user.spec) { continue }
+                if user.spec.claimsAtStart {
+                    throw CoveyError(
+                        .conflict, "volume \(volume) is in use by vm \(other.name), whose kernel \(name) cannot share",
+                        remedy: "stop \(other.name), or create it again as the same user", resource: resource)
+                }
+            }
             throw CoveyError(
                 .conflict,
                 "volume \(volume) is attached to vm \(other.name)\(other.readOnly ? ", read-only" : ""); a "
@@ -173,7 +184,7 @@ extension Volumes {
             told.append(Happening(.volumeDetached, "volume \(mount.volume)", detail: volume.description))
         }
         for mount in loaded.record.spec.volumes where !old.contains(where: { $0.volumeID == mount.volumeID }) {
-            try await give(mount, to: id, name: name, node: loaded.record.node, &draft)
+            try await give(mount, to: id, loaded.record.spec, name: name, node: loaded.record.node, &draft)
             told.append(
                 Happening(
                     .volumeAttached, "volume \(mount.volume) at \(mount.path)",

@@ -7,6 +7,9 @@ struct StackApplication: Sendable {
     let stack: String
     let client: CoveyClient
     let quiet: Bool
+    /// What the plan creates, which the daemon does not know in a dry run.
+    var plannedVolumes: [String] = []
+    var plannedNetworks: [String] = []
 
     /// Everything that exists, as a stack would declare it.
     static func present(_ client: CoveyClient) async throws -> [StackResource] {
@@ -112,9 +115,15 @@ struct StackApplication: Sendable {
         let resource = step.resource
         switch resource.kind {
         case .machines:
+            var change = step.machineChange
+            if dryRun { change.attach.removeAll { plannedVolumes.contains($0.volume) } }
+            if dryRun, change.networks?.contains(where: { plannedNetworks.contains($0.network) }) == true {
+                change.networks = nil
+            }
+            if dryRun, change.isEmpty { return [] }
             // Against what was seen: what somebody else changed meanwhile is not overwritten.
             let changed = try await client.machines.change(
-                resource.name, step.machineChange, dryRun: dryRun, revision: step.there?.revision
+                resource.name, change, dryRun: dryRun, revision: step.there?.revision
             )
             if !dryRun { try await LiveWait(quiet: quiet).wait(client, changed.machine, changed.changes) }
             return changed.changes

@@ -13,6 +13,7 @@ extension Container {
             "Args": Array(arguments.dropFirst()),
             "State": stateDetails, "Image": imageID, "RestartCount": machine.status.restarts, "Driver": "covey",
             "Platform": "linux",
+            "SharedKernel": machine.status.sharedKernel.map { ["Id": $0.reason, "Description": $0.message] },
             "Config": fullConfig, "HostConfig": fullHostConfig, "Mounts": mounts,
             "NetworkSettings": JSONValue.fields([
                 "Networks": endpoints, "Ports": bindings, "IPAddress": bridge?["IPAddress"] ?? "",
@@ -68,7 +69,7 @@ extension Container {
             "PortBindings": JSONValue.object([:]),
         ])
         return JSONValue.object(defaults.members.merging(hostConfig.members) { $1 }).with([
-            "Memory": machine.spec.memory.bytes, "AutoRemove": machine.spec.removeWhenStopped,
+            "Memory": memoryLimit.bytes, "AutoRemove": machine.spec.removeWhenStopped,
             "RestartPolicy": JSONValue.fields(["Name": policy, "MaximumRetryCount": retries ?? 0]),
             "LogConfig": JSONValue.fields([
                 "Type": log?["Type"]?.text?.unlessEmpty ?? "json-file", "Config": log?["Config"]?.members ?? [:],

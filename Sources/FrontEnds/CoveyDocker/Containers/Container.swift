@@ -26,6 +26,16 @@ struct Container: Sendable {
     var hostConfig: JSONValue { saved["HostConfig"] ?? [:] }
     var image: String { config["Image"]?.text ?? machine.spec.image }
     var imageID: String { saved["Image"]?.text ?? "" }
+    /// Whether its VM has memory for the kernel on top of its limit. Those of release 0.2 do not.
+    var addsKernelMemory: Bool { saved["AddsKernelMemory"] != nil }
+    /// What its processes may use.
+    var memoryLimit: ByteCount {
+        let memory = machine.spec.memory
+        if let asked = hostConfig["Memory"]?.whole.map({ ByteCount($0) }), asked.withGuestKernel == memory {
+            return asked
+        }
+        return addsKernelMemory ? memory.withoutGuestKernel : memory
+    }
     var hasTerminal: Bool { machine.spec.program?.terminal ?? false }
 
     var labels: [String: String] {
@@ -57,10 +67,6 @@ struct Container: Sendable {
 }
 
 extension VirtualMachine {
-    /// Whether its command is starting or alive, also in saved memory.
-    var isUp: Bool { status.phase != .deleting && (status.suspended != nil || !status.phase.holdsNothing) }
-
-    var isPaused: Bool { status.phase == .paused || status.suspended != nil && status.suspended?.template == nil }
 
     /// Changes when its command is started again. A fork or a migration leaves it.
     var run: [Int64] { [status.observedStart, status.observedRestart, Int64(status.restarts)] }

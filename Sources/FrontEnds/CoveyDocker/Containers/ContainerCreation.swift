@@ -18,13 +18,20 @@ struct ContainerCreation {
         let body = try await call.body()
         let image = try await call.image(body.text("Image") ?? "").record
         try call.checkPlatform(image.spec.architecture)
-        var request = try ContainerRequest(body, image: image, settings: call.server.settings)
+        var request = try ContainerRequest(
+            body, image: image.status.configuration, named: image.metadata.name, id: image.dockerID,
+            settings: call.server.settings, inheriting: await inherited(by: body))
+        try await joinNamespaces(&request)
+        if case .guest = call.caller, request.vm.runtimeOptions.reachesHost {
+            request.vm.runtimeOptions.reachesHost = false
+            request.warnings.append("host-gateway answers only after covey network set NETWORK --host-access")
+        }
         request.vm.name = call["name"].map { String($0.trimmingPrefix("/")) }
         if let wanted = request.vm.networks { request.vm.networks = try await call.resolve(wanted) }
         for link in Set(request.links).sorted() { try await add(link: link, to: &request.vm) }
         try await checkName(request.vm.name)
-        try await createMissing(request)
-        let created = try await client.machines.create(request.vm, steps: RunSteps(createsVolumes: true))
+        try await createDirectories(request)
+        let created = try await client.machines.create(request.vm, steps: request.steps)
         let id = created.subject.metadata.id
         if request.vm.runtime?.dockerSocket != nil { call.server.guests.serve(id) }
         do {
@@ -32,6 +39,7 @@ struct ContainerCreation {
                 try await client.operations.complete(created)
             }
             if let warning = try await warning(aboutPortsOf: machine) { request.warnings.append(warning) }
+            request.warnings += try await client.machines.lockWarnings(for: machine)
         } catch {
             try await call.delete(created.subject, force: true, volumes: true)
             throw error
@@ -72,20 +80,33 @@ struct ContainerCreation {
         vm.runtimeOptions.extraHosts.append(try parsed("\(alias ?? name)=\(address)", "Links", ExtraHost.init))
     }
 
-    private func createMissing(_ request: ContainerRequest) async throws {
-        let names = request.vm.volumes.compactMap(\.volume.unlessEmpty)
-        guard !names.isEmpty || !request.directories.isEmpty else { return }
-        // A request that would be refused must leave nothing behind.
-        var trial = request.vm
-        var missing: [String] = []
-        for name in names where try await ifFound({ try await call.volume(name) }) == nil { missing.append(name) }
-        trial.volumes.removeAll { $0.readOnly && ($0.volume.isEmpty || missing.contains($0.volume)) }
-        let planned = try await client.machines.create(trial, steps: RunSteps(createsVolumes: true), dryRun: true)
-        let node = planned.subject.spec.placement?.nodeID?.description
-        for name in missing {
-            _ = try await call.provideVolume(name, labels: request.volumeLabels[name] ?? [dockerLabel: ""], on: node)
+    private func inherited(by body: Fields) async throws -> [(MachineSpec, readOnly: Bool)] {
+        var sources: [(MachineSpec, readOnly: Bool)] = []
+        for entry in try body.object("HostConfig").texts("VolumesFrom") {
+            let (name, mode) = entry.halves(":")
+            let readOnly = try parsed(mode ?? "rw", "VolumesFrom") { ["ro": true, "rw": false][$0] }
+            sources.append((try await call.container(name).machine.spec, readOnly))
         }
-        guard case .local(let uid, let gid, let groups) = call.caller else { return }
+        return sources
+    }
+
+    private func joinNamespaces(_ request: inout ContainerRequest) async throws {
+        for (namespace, name) in request.joined {
+            let other = try await call.container(name).machine
+            request.vm.runtimeOptions.kernelSharing?[keyPath: namespace] = other.metadata.id
+            guard namespace == \.network else { continue }
+            request.vm.runtimeOptions.hostname = other.hostname
+            request.vm.runtimeOptions.resolver = other.spec.runtime?.resolver
+        }
+    }
+
+    private func createDirectories(_ request: ContainerRequest) async throws {
+        guard !request.directories.isEmpty, case .local(let uid, let gid, let groups) = call.caller else { return }
+        // A request that would be refused must leave nothing behind. A missing kernel is imported by the real one.
+        do { _ = try await client.machines.create(request.vm, steps: request.steps, dryRun: true) } catch let error
+            as CoveyError
+            where error.resource == ResourceReference("kernel", "default")
+        {}
         try await Self.pool.run { @Sendable [directories = request.directories] in
             guard let missing = directories.filter({ !fileExists($0) }).unlessEmpty else { return }
             // With the caller's rights. The start reports a directory that is still missing.

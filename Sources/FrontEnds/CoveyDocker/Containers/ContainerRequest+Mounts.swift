@@ -3,10 +3,16 @@ internal import CoveyHTTP
 internal import CoveyModel
 
 extension ContainerRequest {
+    private static let kernelDirectories = [
+        ("/dev", "the VM has its own devices, with FUSE, TUN and loop devices"),
+        ("/sys", "the VM has its own, with writable cgroups"), ("/proc", "the VM has its own"),
+        ("/lib/modules", "the VM has the modules of its own kernel there"),
+    ]
+
     /// Clients may name one path in several fields; the first counts.
     ///
     /// - Parameter socket: Ours. A mount of it, or of Docker's, gives the guest a socket with fewer rights.
-    mutating func addMounts(socket: String) throws {
+    mutating func addMounts(socket: String, inheriting inherited: [(MachineSpec, readOnly: Bool)]) throws {
         let sockets = [socket, "/var/run/docker.sock", "/run/docker.sock"].map(Self.clean)
         let counts = try [
             host.objects("Mounts").count, host.texts("Binds").count, host.keys("Tmpfs").count,
@@ -25,6 +31,16 @@ extension ContainerRequest {
         if let size = try host.positive("ShmSize"), !isMounted("/dev/shm") {
             vm.runtimeOptions.tmpfs.append(TmpfsMount(sharedMemory: ByteCount(size)))
         }
+        for (other, readOnly) in inherited {
+            for mount in other.declaredVolumes {
+                add(volume: mount.volume, at: mount.path, readOnly: readOnly || mount.readOnly)
+            }
+            for share in other.shares {
+                try add(
+                    share: share.hostPath, at: share.path, readOnly: readOnly || share.readOnly, creates: false, sockets
+                )
+            }
+        }
         // A volume cannot cover /run, where the guest agent keeps its files.
         for path in try body.keys("Volumes") + image.volumes where Self.clean(path) != "/run" {
             add(volume: "", at: path, readOnly: false)
@@ -40,13 +56,13 @@ extension ContainerRequest {
             let options = try mount.object("BindOptions")
             try options.refuse("NonRecursive", because: "mount a directory that has no mounts below it")
             try check(option: options.text("Propagation") ?? "rprivate")
-            add(share: source, at: path, readOnly: readOnly, creates: try options.flag("CreateMountpoint"), sockets)
+            try add(share: source, at: path, readOnly: readOnly, creates: options.flag("CreateMountpoint"), sockets)
         case "volume":
             let options = try mount.object("VolumeOptions")
             try options.refuse("Subpath", because: "mount the whole volume")
             try VolumeRoutes.check(driver: options.object("DriverConfig"), name: "Name", options: "Options")
             if try options.flag("NoCopy") { try check(option: "nocopy") }
-            volumeLabels[source] = try options.markedLabels()
+            steps.volumeLabels[source] = try options.markedLabels()
             add(volume: source, at: path, readOnly: readOnly)
         case "tmpfs":
             let options = try mount.object("TmpfsOptions")
@@ -68,7 +84,7 @@ extension ContainerRequest {
         let options = parts.dropFirst(2).flatMap { $0.split(separator: ",") }.map(String.init)
         for option in options { try check(option: option) }
         if bind.hasPrefix("/") {
-            add(share: parts[0], at: parts[1], readOnly: options.contains("ro"), creates: true, sockets)
+            try add(share: parts[0], at: parts[1], readOnly: options.contains("ro"), creates: true, sockets)
         } else {
             add(volume: parts[0], at: parts[1], readOnly: options.contains("ro"))
         }
@@ -82,18 +98,30 @@ extension ContainerRequest {
     }
 
     private mutating func add(share source: String, at path: String, readOnly: Bool, creates: Bool, _ sockets: [String])
+        throws
     {
         guard !isMounted(path) else { return }
         if sockets.contains(Self.clean(source)) {
             vm.runtimeOptions.dockerSocket = Self.clean(path)
             return
         }
-        vm.shares.append(SharedFolder(hostPath: source, path: Self.clean(path), readOnly: readOnly))
+        if Self.clean(path) == "/dev/shm" {
+            return warnings.append("the host's /dev/shm is not mounted: the container has its own, of half its memory")
+        }
+        if let (directory, alternative) = Self.kernelDirectories.first(where: {
+            "\(Self.clean(path))/".hasPrefix("\($0.0)/")
+        }) {
+            throw CoveyError.refusing("a bind mount in \(directory)", "omit it: \(alternative)")
+        }
+        var share = SharedFolder(hostPath: source, path: Self.clean(path), readOnly: readOnly || source == "/dev/null")
+        share.bind = true
+        vm.shares.append(share)
         if creates { directories.append(source) }
     }
 
     private mutating func add(volume: String, at path: String, readOnly: Bool) {
         if !isMounted(path) {
+            if steps.volumeLabels[volume] == nil { steps.volumeLabels[volume] = [dockerLabel: ""] }
             vm.volumes.append(VolumeMount(volume: volume, path: Self.clean(path), readOnly: readOnly))
         }
     }

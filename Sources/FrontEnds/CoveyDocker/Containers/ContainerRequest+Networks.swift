@@ -9,16 +9,21 @@ extension ContainerRequest {
         try body.refuse("Domainname", because: "give the full name with --hostname")
         vm.runtimeOptions.hostname = try body.text("Hostname")
         vm.runtimeOptions.extraHosts = try host.texts("ExtraHosts").map { try parsed($0, "ExtraHosts", ExtraHost.init) }
-        if vm.runtimeOptions.extraHosts.contains(where: { $0.address == nil }) {
-            warnings.append("host-gateway answers only after covey network set NETWORK --host-access")
-        }
+        vm.runtimeOptions.reachesHost = vm.runtimeOptions.extraHosts.contains { $0.address == nil }
         let mode = try body.flag("NetworkDisabled") ? "none" : host.text("NetworkMode") ?? "default"
-        guard mode != "host", !mode.hasPrefix("container:") else {
+        guard mode != "host" else {
             throw CoveyError.refusing(
-                "NetworkMode=\(mode)",
-                "each container has its own kernel; publish ports with -p, or join a common network")
+                "NetworkMode=host",
+                "a container does not run in the host's kernel; publish ports with -p, and reach the host with "
+                    + "--add-host host.docker.internal:host-gateway")
         }
-        if mode == "none" {
+        if mode.hasPrefix("container:") {
+            try host.refuse(
+                "PortBindings", "Dns", "ExtraHosts", "Links",
+                because: "set it on the container whose network this one joins")
+            joined.append((\.network, String(mode.trimmingPrefix("container:"))))
+        }
+        if mode == "none" || mode.hasPrefix("container:") {
             vm.networks = []
             return
         }
@@ -58,6 +63,18 @@ extension ContainerRequest {
                 vm.ports.append(port)
             }
         }
+    }
+
+    /// A DNS server needs port 53 for itself, so its container gets no resolver on loopback.
+    mutating func addResolver() throws {
+        var resolver = ResolverOptions()
+        resolver.servers = try host.texts("Dns").map { try parsed($0, "Dns", IPAddress.init) }
+        resolver.searchDomains = try host.texts("DnsSearch")
+        resolver.options = try host.texts("DnsOptions")
+        let hasOwnNetwork = vm.networks?.contains { ![NetworkRoutes.bridge, "default"].contains($0.network) } == true
+        let servesDNS = try exposedPorts().contains { $0.hasPrefix("53/") } || vm.ports.contains { $0.guestPort == 53 }
+        resolver.onLoopback = hasOwnNetwork && !servesDNS
+        if resolver != ResolverOptions() { vm.runtimeOptions.resolver = resolver }
     }
 
     func exposedPorts() throws -> [String] {

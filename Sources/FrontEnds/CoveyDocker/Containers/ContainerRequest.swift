@@ -9,25 +9,44 @@ struct ContainerRequest {
     let image: ImageConfiguration
     var vm: MachineRequest
     var warnings: [String]
-    /// The labels of named volumes, which they get if they have to be created.
-    var volumeLabels: [String: [String: String]] = [:]
+    var steps = RunSteps(createsVolumes: true)
+    /// The containers whose namespaces it joins.
+    var joined: [(namespace: WritableKeyPath<KernelSharing, MachineID?>, container: String)] = []
     /// Host directories that are created if they are missing.
     var directories: [String] = []
     /// `CONTAINER[:ALIAS]`.
     var links: [String] = []
 
-    init(_ body: Fields, image found: Image, settings: DockerSettings) throws {
-        (self.body, host, image) = (body, try body.object("HostConfig"), found.status.configuration)
+    /// - Parameter inherited: The containers of `VolumesFrom`, and whether their mounts are to be read-only.
+    init(
+        _ body: Fields, image: ImageConfiguration, named name: String, id: String, settings: DockerSettings,
+        inheriting inherited: [(MachineSpec, readOnly: Bool)] = []
+    ) throws {
+        self.body = body
+        self.image = image
+        host = try body.object("HostConfig")
         warnings = try HostOptions.check(host)
-        vm = MachineRequest(image: found.metadata.name)
+        vm = MachineRequest(image: name)
         (vm.noStart, vm.claimsAtStart, vm.forksVolumes, vm.labels) = (true, true, true, try body.markedLabels())
+        steps.importsKernel = true
+        vm.runtimeOptions.kernelSharing = KernelSharing()
+        try addNamespace(\.ipc, "IpcMode", own: ["private", "shareable"], "raise --shm-size")
+        try addNamespace(\.pid, "PidMode", own: [], "run the program on the host")
         try addResources(memory: settings.memory)
         try addLifecycle()
         try addHealthCheck()
-        try addMounts(socket: settings.socket)
+        try addMounts(socket: settings.socket, inheriting: inherited)
         try addNetworks()
         try addPorts()
-        try save(entrypoint: addProcess(), imageID: found.dockerID)
+        try addResolver()
+        try save(entrypoint: addProcess(), imageID: id)
+    }
+
+    /// What the processes may use.
+    static func memoryLimit(in host: Fields) throws -> ByteCount? {
+        guard let limit = try host.positive("Memory").map({ ByteCount($0) }) else { return nil }
+        guard limit >= .mebibytes(6) else { throw CoveyError(.invalid, "Minimum memory limit allowed is 6MB") }
+        return limit
     }
 
     static func restartPolicy(in host: Fields) throws -> RestartPolicy? {
@@ -43,13 +62,29 @@ struct ContainerRequest {
         }
     }
 
+    private mutating func addNamespace(
+        _ namespace: WritableKeyPath<KernelSharing, MachineID?>, _ field: String, own: [String], _ alternative: String
+    ) throws {
+        guard let mode = try host.text(field), !own.contains(mode) else { return }
+        guard mode.halves(":").name == "container", let name = mode.halves(":").value else {
+            throw CoveyError.refusing(
+                "\(field)=\(mode)",
+                "a container does not run in the host's kernel; use container:NAME, or \(alternative)")
+        }
+        joined.append((namespace, name))
+    }
+
     /// Returns the entrypoint.
     private mutating func addProcess() throws -> [String] {
         let given = try body.members["Entrypoint"].map { _ in try body.texts("Entrypoint") }
         let entrypoint = given == [""] ? [] : given ?? image.entrypoint
-        let arguments =
-            try entrypoint + (body.texts("Cmd").unlessEmpty ?? (given?.isEmpty == false ? [] : image.command))
-        guard !arguments.isEmpty else { throw CoveyError(.invalid, "no command specified") }
+        let command = try body.texts("Cmd")
+        guard !(entrypoint + command).isEmpty || given != [""] && !image.command.isEmpty else {
+            throw CoveyError(.invalid, "no command specified")
+        }
+        // With a terminal, the image's command counts even if the image has an init.
+        let arguments = try CommandOverride(entrypoint: given.map { _ in entrypoint }, arguments: command).resolved(
+            in: image, terminal: true)
         vm.program = try Program(
             arguments: arguments, terminal: body.flag("Tty"), standardInput: body.flag("OpenStdin"))
         vm.environment = try body.texts("Env").variables
@@ -57,6 +92,7 @@ struct ContainerRequest {
             warnings.append("\(name) keeps the image's value: a variable cannot be unset")
         }
         vm.runtimeOptions.user = try body.text("User")
+        vm.runtimeOptions.groups = try host.texts("GroupAdd")
         vm.runtimeOptions.workingDirectory = try body.text("WorkingDir")
         vm.runtimeOptions.noInit = host.members["Init"] == .bool(false)
         vm.runtimeOptions.sysctls = try host.pairs("Sysctls").unlessEmpty
@@ -67,7 +103,7 @@ struct ContainerRequest {
     }
 
     private mutating func addResources(memory: ByteCount) throws {
-        vm.memory = try host.positive("Memory").map { ByteCount($0) } ?? memory
+        vm.memory = try Self.memoryLimit(in: host)?.withGuestKernel ?? memory
         var millis = try host.positive("NanoCpus").map { $0 / 1_000_000 }
         if let quota = try host.number("CpuQuota"), quota > 0 {
             millis = try min(quota, 1 << 40) * 1000 / (host.positive("CpuPeriod") ?? 100_000)
@@ -127,6 +163,7 @@ struct ContainerRequest {
         ])
         let saved = JSONValue.fields([
             "Config": merged, "HostConfig": host.given, "Image": imageID, "EntrypointLength": entrypoint.count,
+            "AddsKernelMemory": true,
         ])
         vm.annotations = [Container.annotation: try saved.encoded()]
     }

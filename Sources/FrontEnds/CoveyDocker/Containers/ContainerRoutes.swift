@@ -86,7 +86,9 @@ enum ContainerRoutes {
             "NanoCpus", "CpuQuota", "CpuPeriod", "Ulimits",
             because: "use covey vm set --cpus, or create the container again")
         change.restart = try ContainerRequest.restartPolicy(in: body)
-        change.memory = try body.positive("Memory").map { ByteCount($0) }
+        change.memory = try ContainerRequest.memoryLimit(in: body).map {
+            container.addsKernelMemory ? $0.withGuestKernel : $0
+        }
         if change.memory != nil, container.machine.isUp {
             warnings.append("the memory changes at the container's next start")
         }

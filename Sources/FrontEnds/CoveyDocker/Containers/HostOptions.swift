@@ -7,14 +7,15 @@ enum HostOptions {
         "AutoRemove", "Binds", "ConsoleSize", "ContainerIDFile", "CpuPeriod", "CpuQuota", "ExtraHosts", "Init", "Links",
         "LogConfig", "Memory",
         "Mounts", "NanoCpus", "NetworkMode", "PortBindings", "PublishAllPorts", "ReadonlyRootfs", "RestartPolicy",
-        "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits",
+        "ShmSize", "StorageOpt", "Sysctls", "Tmpfs", "Ulimits", "Dns", "DnsOptions", "DnsSearch", "GroupAdd",
+        "VolumesFrom", "IpcMode", "PidMode",
         // Root has every right inside its VM.
         "CapAdd", "Privileged",
     ]
 
     /// Values that ask for what a VM has anyway.
     private static let defaults: [String: [JSONValue]] = [
-        "CgroupnsMode": ["private"], "IpcMode": ["private", "shareable"], "Isolation": ["default"],
+        "CgroupnsMode": ["private"], "Isolation": ["default"],
         "MemorySwap": [.integer(-1)],
         "MemorySwappiness": [.integer(-1)], "PidsLimit": [.integer(-1)], "Runtime": ["runc", "covey"],
         "VolumeDriver": ["local"],
@@ -28,15 +29,13 @@ enum HostOptions {
     ])
 
     private static let refused = table([
-        "Cgroup CgroupParent CgroupnsMode IpcMode PidMode UTSMode UsernsMode":
-            "each container has its own kernel; run the processes in one container, or on the host",
+        "Cgroup CgroupParent CgroupnsMode UTSMode UsernsMode":
+            "a container does not run in the host's kernel; omit the option, or run the program on the host",
         "DeviceCgroupRules DeviceRequests Devices":
             "a VM has its own /dev, with FUSE, TUN and loop devices; omit the option",
         "BlkioDeviceReadBps BlkioDeviceReadIOps BlkioDeviceWriteBps BlkioDeviceWriteIOps":
             "use covey vm set --disk-limit",
-        "Dns DnsOptions DnsSearch": "use --add-host, or the daemon's setting network.resolvers",
-        "GroupAdd": "use --user USER:GROUP, or add the user to the group in the image",
-        "VolumesFrom": "name each volume with -v; a volume has one writer at a time",
+
     ])
 
     /// The warnings for a container. Errors: ``ErrorCode/unsupported``, also for a field that is not known.

@@ -48,7 +48,7 @@ enum UsageRoutes {
                 "system_cpu_usage": UInt64(clamping: age) &* 1_000_000 &* UInt64(spec.cpus),
             ]),
             "memory_stats": JSONValue.fields([
-                "usage": used.guestMemoryUsed ?? used.memoryBytes, "limit": spec.memory.bytes,
+                "usage": used.guestMemoryUsed ?? used.memoryBytes, "limit": container.memoryLimit.bytes,
             ]),
             "blkio_stats": ["io_service_bytes_recursive": disk],
             "networks": [

@@ -28,7 +28,9 @@ enum BuildRoutes {
     private static func build(_ call: Call) async throws {
         let names = try call.all("t").map { try ImageReference($0) }
         // A response that begins before the context has been read would end its upload.
-        let builder = Builder(call.client)
+        let builder = Builder(call.client) { line in
+            if call.exchange.hasBegun, !call.flag("q") { try await call.emit(.fields(["status": line])) }
+        }
         try await call.withProgress {
             try await builder.run {
                 let id = try await builder.engine.send(request(call, "build"), headers: headers(call)) {

@@ -24,7 +24,7 @@ struct DockerImage: Sendable {
         let pulled = records.filter(\.spec.isPulled).compactMap(\.status.origin)
         return Set(
             pulled.compactMap { origin in
-                (try? ImageReference(origin.reference)).map { "\($0.familiarRepository)@\(origin.manifestDigest)" }
+                (try? ImageReference(origin.reference)).map { "\($0.familiarRepository)@\(origin.registryDigest)" }
             }
         ).sorted()
     }
@@ -41,6 +41,7 @@ struct DockerImage: Sendable {
     var details: JSONValue {
         common.with([
             "Parent": "", "Created": "\(created)",
+            "Metadata": ["LastTagTime": "\(record.status.namedAt ?? record.metadata.createdAt)"],
             "Config": record.status.configuration.oci.with(["OnBuild": JSONValue.null]), "Os": "linux",
             "Architecture": record.spec.architecture.goName,
             "RootFS": JSONValue.fields(["Type": "layers", "Layers": record.status.origin?.layers.map(\.digest) ?? []]),
@@ -81,7 +82,8 @@ extension Call {
         func isWanted(_ record: Image) -> Bool {
             guard let digest = wanted?.digest else { return wanted != nil && record.reference == wanted }
             return record.reference?.repository == wanted?.repository
-                && (record.reference?.digest == digest || record.status.origin?.manifestDigest == "\(digest)")
+                && (record.reference?.digest == digest || record.status.origin?.manifestDigest == "\(digest)"
+                    || record.status.origin?.indexDigest == "\(digest)")
         }
         for image in all {
             if let record = image.records.first(where: isWanted) {
@@ -102,12 +104,16 @@ extension Call {
         } ?? parsed.withTag
     }
 
-    func checkPlatform(_ architecture: Architecture) throws {
-        guard let platform = self["platform"],
-            !"linux/\(architecture.goName)/".hasPrefix(platform.replacing("x86_64", with: "amd64") + "/")
-        else { return }
-        throw CoveyError.refusing("the platform \(platform)", "use linux/\(architecture.goName), which is the host's")
-    }
+    func checkPlatform(_ architecture: Architecture) throws { try architecture.check(platform: self["platform"]) }
 }
 
-extension Architecture { var goName: String { self == .amd64 ? "amd64" : "arm64" } }
+extension Architecture {
+    var goName: String { self == .amd64 ? "amd64" : "arm64" }
+
+    func check(platform: String?) throws {
+        guard let platform, !"linux/\(goName)/".hasPrefix(platform.replacing("x86_64", with: "amd64") + "/") else {
+            return
+        }
+        throw CoveyError.refusing("the platform \(platform)", "use linux/\(goName), which is the host's")
+    }
+}

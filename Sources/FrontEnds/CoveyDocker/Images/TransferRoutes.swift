@@ -21,25 +21,14 @@ enum TransferRoutes {
         if call["platform"] != nil {
             try await call.checkPlatform(call.server.ownClient().nodes.local().status.architecture)
         }
-        let seen = Guarded([String: OperationStage]())
         try await call.withProgress {
-            let (image, isNew) = try await call.client.images.update(
-                reference, plainHTTP: isLoopback(reference.registry), credentials: credentials(call)
-            ) { operation in
-                // Nothing is sent before the manifest has arrived, so that a missing image is a 404.
-                for stage in operation.status.stages
-                where stage.name.hasPrefix("layer ") && seen.use({ $0.updateValue(stage, forKey: stage.name) }) != stage
-                {
-                    try await call.emit(
-                        .fields([
-                            "id": String(stage.name.suffix(12)),
-                            "status": stage.done == stage.total ? "Download complete" : "Downloading",
-                            "progressDetail": ["current": stage.done ?? 0, "total": stage.total ?? 0],
-                        ]))
-                }
+            let (image, isNew) = try await PullProgress(call).report { progress in
+                try await call.client.images.update(
+                    reference, plainHTTP: isLoopback(reference.registry), credentials: credentials(call),
+                    progress: progress)
             }
             if let origin = image.status.origin {
-                try await call.emit(.fields(["status": "Digest: \(origin.manifestDigest)"]))
+                try await call.emit(.fields(["status": "Digest: \(origin.registryDigest)"]))
             }
             try await call.emit(
                 .fields([

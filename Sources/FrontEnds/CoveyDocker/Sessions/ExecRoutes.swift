@@ -34,14 +34,23 @@ enum ExecRoutes {
 
     private static func start(_ call: Call) async throws {
         let (body, table) = (try await call.body(), call.server.execs)
+        var wasStarted = false
         let exec = try table.update(call.name) { exec in
-            guard !exec.isStarted else { throw CoveyError(.conflict, "exec \(call.name) has already been started") }
+            wasStarted = exec.isStarted
             exec.isStarted = true
+        }
+        // Compose attaches to an exec, which starts it, and then starts it again. dockerd sends its error with status 200.
+        guard !wasStarted else {
+            if try body.flag("Detach") { throw CoveyError(.conflict, "exec \(call.name) has already been started") }
+            return try await call.exchange.send(.ok, text: "exec \(call.name) has already been started\r\n")
         }
         if try body.flag("Detach") {
             _ = try await call.client.execs.run("\(exec.machine)", exec.program, detach: true, id: exec.id) { _ in }
             return try await call.done(.ok)
         }
+        _ = try table.update(call.name) { $0.isAttached = true }
+        // It may have been dropped from the table by then.
+        defer { _ = try? table.update(call.name) { $0.isAttached = false } }
         let session = Session(
             call, OutputFormat(isTerminal: try body.flag("Tty"), stdout: exec.stdout, stderr: exec.stderr))
         let input = Session.Input(closes: true, detachKeys: exec.program.terminal ? exec.detachKeys : nil)
@@ -63,7 +72,8 @@ enum ExecRoutes {
             let record = try await call.client.execs.list("\(exec.machine)").first { $0.id == exec.id }
             // Clients take a missing code for success.
             let latest = try call.server.execs.update(call.name) { _ in }
-            (code, isRunning) = record.map { ($0.exitCode, $0.running) } ?? (latest.exitCode ?? 126, false)
+            isRunning = record?.running ?? (latest.isAttached && latest.exitCode == nil)
+            code = record?.exitCode ?? latest.exitCode ?? (isRunning ? nil : 126)
         }
         let program = exec.program
         try await call.reply(fields: [

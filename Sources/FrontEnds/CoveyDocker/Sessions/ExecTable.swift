@@ -15,6 +15,8 @@ final class ExecTable: Sendable {
         let size: TerminalSize?
         let detachKeys: DetachSequence
         var isStarted = false
+        /// Whether its client is connected. The node may not know it yet.
+        var isAttached = false
         var exitCode: Int32?
         var cost = 0
     }

@@ -111,6 +111,7 @@ extension Covey_V1_Image {
         if let kernel = model.spec.kernel { spec.kernel = kernel }
         if let id = model.spec.tagOf { spec.tagOf = id.description }
         (status.state, status.shared) = (model.status.state.wire, model.status.shared)
+        if let instant = model.status.namedAt { status.namedAt = Google_Protobuf_Timestamp(instant) }
         if let digest = model.status.digest { status.digest = digest }
         if let size = model.status.size { status.sizeBytes = size.bytes }
         if let allocated = model.status.allocated { status.allocatedBytes = allocated.bytes }
@@ -131,6 +132,7 @@ extension Image {
         status.configuration = try ImageConfiguration(message.status.configuration)
         if message.status.hasNode { status.node = try NodeID(wire: message.status.node, "status.node") }
         status.shared = message.status.shared
+        if message.status.hasNamedAt { status.namedAt = try Timestamp(message.status.namedAt) }
         if message.status.hasOrigin { status.origin = ImageOrigin(message.status.origin) }
         if message.status.hasLastError { status.lastError = try CoveyError(message.status.lastError) }
         self.init(

@@ -28,6 +28,7 @@ extension Covey_V1_ImageOrigin {
         self.init()
         reference = model.reference
         manifestDigest = model.manifestDigest
+        if let digest = model.indexDigest { indexDigest = digest }
         configurationDigest = model.configurationDigest
         layers = model.layers.map { layer in
             .with {
@@ -61,6 +62,7 @@ extension ImageOrigin {
                     created: $0.hasCreated ? $0.created : nil, createdBy: $0.hasCreatedBy ? $0.createdBy : nil,
                     comment: $0.hasComment ? $0.comment : nil, isEmpty: $0.isEmpty)
             })
+        if message.hasIndexDigest { indexDigest = message.indexDigest }
     }
 }
 

@@ -28,6 +28,10 @@ extension Covey_V1_RuntimeOptions {
         readOnlyRoot = model.readOnlyRoot
         noCommand = model.noCommand
         isolated = model.isolated
+        groups = model.groups
+        reachesHost = model.reachesHost
+        if let options = model.resolver { resolver = Covey_V1_ResolverOptions(options) }
+        if let sharing = model.kernelSharing { kernelSharing = Covey_V1_KernelSharing(sharing) }
         if let path = model.dockerSocket { dockerSocket = path }
     }
 }
@@ -50,6 +54,50 @@ extension RuntimeOptions {
         readOnlyRoot = message.readOnlyRoot
         noCommand = message.noCommand
         isolated = message.isolated
+        groups = message.groups
+        reachesHost = message.reachesHost
+        if message.hasResolver { resolver = try ResolverOptions(message.resolver) }
+        if message.hasKernelSharing { kernelSharing = try KernelSharing(message.kernelSharing) }
         if message.hasDockerSocket { dockerSocket = message.dockerSocket }
+    }
+}
+
+extension Covey_V1_ResolverOptions {
+    fileprivate init(_ model: ResolverOptions) {
+        self.init()
+        servers = model.servers.map(\.description)
+        searchDomains = model.searchDomains
+        options = model.options
+        onLoopback = model.onLoopback
+    }
+}
+
+extension ResolverOptions {
+    fileprivate init(_ message: Covey_V1_ResolverOptions) throws(CoveyError) {
+        self.init()
+        servers = try message.servers.converted { text throws(CoveyError) in try IPAddress(wire: text, "servers") }
+        searchDomains = message.searchDomains
+        options = message.options
+        onLoopback = message.onLoopback
+    }
+}
+
+extension Covey_V1_KernelSharing {
+    fileprivate init(_ model: KernelSharing) {
+        self.init()
+        owner = model.owner
+        if let id = model.network { network = id.description }
+        if let id = model.ipc { ipc = id.description }
+        if let id = model.pid { pid = id.description }
+    }
+}
+
+extension KernelSharing {
+    fileprivate init(_ message: Covey_V1_KernelSharing) throws(CoveyError) {
+        self.init()
+        owner = message.owner
+        if message.hasNetwork { network = try MachineID(wire: message.network, "kernel_sharing.network") }
+        if message.hasIpc { ipc = try MachineID(wire: message.ipc, "kernel_sharing.ipc") }
+        if message.hasPid { pid = try MachineID(wire: message.pid, "kernel_sharing.pid") }
     }
 }

@@ -11,6 +11,7 @@ extension Covey_V1_SharedFolder {
         uid = model.uid
         gid = model.gid
         groups = model.groups
+        bind = model.bind
     }
 }
 
@@ -20,5 +21,6 @@ extension SharedFolder {
         self.init(
             tag: message.tag, hostPath: message.hostPath, path: message.path, readOnly: message.readOnly,
             uid: message.uid, gid: message.gid, groups: message.groups)
+        bind = message.bind
     }
 }

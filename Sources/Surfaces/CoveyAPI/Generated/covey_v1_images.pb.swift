@@ -348,9 +348,21 @@ package nonisolated struct Covey_V1_ImageOrigin: Sendable {
 
   package var history: [Covey_V1_ImageStep] = []
 
+  /// The digest of the index that listed the manifest; absent if the reference led to the manifest itself.
+  package var indexDigest: String {
+    get {_indexDigest ?? String()}
+    set {_indexDigest = newValue}
+  }
+  /// Returns true if `indexDigest` has been explicitly set.
+  package var hasIndexDigest: Bool {self._indexDigest != nil}
+  /// Clears the value of `indexDigest`. Subsequent reads from it will return its default value.
+  package mutating func clearIndexDigest() {self._indexDigest = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _indexDigest: String? = nil
 }
 
 package nonisolated struct Covey_V1_ImageSpec: Sendable {
@@ -584,6 +596,16 @@ package nonisolated struct Covey_V1_ImageStatus: @unchecked Sendable {
     get {_storage._shared}
     set {_uniqueStorage()._shared = newValue}
   }
+
+  /// When its name was last pulled or assigned; absent if it has had that name since its creation.
+  package var namedAt: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_storage._namedAt ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_uniqueStorage()._namedAt = newValue}
+  }
+  /// Returns true if `namedAt` has been explicitly set.
+  package var hasNamedAt: Bool {_storage._namedAt != nil}
+  /// Clears the value of `namedAt`. Subsequent reads from it will return its default value.
+  package mutating func clearNamedAt() {_uniqueStorage()._namedAt = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1393,7 +1415,7 @@ nonisolated extension Covey_V1_ImageStep: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Covey_V1_ImageOrigin: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ImageOrigin"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reference\0\u{3}manifest_digest\0\u{3}configuration_digest\0\u{1}layers\0\u{1}history\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reference\0\u{3}manifest_digest\0\u{3}configuration_digest\0\u{1}layers\0\u{1}history\0\u{3}index_digest\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1406,12 +1428,17 @@ nonisolated extension Covey_V1_ImageOrigin: SwiftProtobuf.Message, SwiftProtobuf
       case 3: try { try decoder.decodeSingularStringField(value: &self.configurationDigest) }()
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.layers) }()
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.history) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self._indexDigest) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.reference.isEmpty {
       try visitor.visitSingularStringField(value: self.reference, fieldNumber: 1)
     }
@@ -1427,6 +1454,9 @@ nonisolated extension Covey_V1_ImageOrigin: SwiftProtobuf.Message, SwiftProtobuf
     if !self.history.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.history, fieldNumber: 5)
     }
+    try { if let v = self._indexDigest {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1436,6 +1466,7 @@ nonisolated extension Covey_V1_ImageOrigin: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.configurationDigest != rhs.configurationDigest {return false}
     if lhs.layers != rhs.layers {return false}
     if lhs.history != rhs.history {return false}
+    if lhs._indexDigest != rhs._indexDigest {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1646,7 +1677,7 @@ nonisolated extension Covey_V1_ImageConfiguration: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ImageStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}digest\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{1}configuration\0\u{3}last_error\0\u{2}\u{e}origin\0\u{1}node\0\u{1}shared\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}digest\0\u{3}size_bytes\0\u{3}allocated_bytes\0\u{1}configuration\0\u{3}last_error\0\u{2}\u{e}origin\0\u{1}node\0\u{1}shared\0\u{3}named_at\0")
 
   fileprivate class _StorageClass {
     var _state: Covey_V1_ArtifactState = .unspecified
@@ -1658,6 +1689,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _origin: Covey_V1_ImageOrigin? = nil
     var _node: String? = nil
     var _shared: Bool = false
+    var _namedAt: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1677,6 +1709,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
       _origin = source._origin
       _node = source._node
       _shared = source._shared
+      _namedAt = source._namedAt
     }
   }
 
@@ -1704,6 +1737,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 20: try { try decoder.decodeSingularMessageField(value: &_storage._origin) }()
         case 21: try { try decoder.decodeSingularStringField(value: &_storage._node) }()
         case 22: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
+        case 23: try { try decoder.decodeSingularMessageField(value: &_storage._namedAt) }()
         default: break
         }
       }
@@ -1743,6 +1777,9 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
       if _storage._shared != false {
         try visitor.visitSingularBoolField(value: _storage._shared, fieldNumber: 22)
       }
+      try { if let v = _storage._namedAt {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 23)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1761,6 +1798,7 @@ nonisolated extension Covey_V1_ImageStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._origin != rhs_storage._origin {return false}
         if _storage._node != rhs_storage._node {return false}
         if _storage._shared != rhs_storage._shared {return false}
+        if _storage._namedAt != rhs_storage._namedAt {return false}
         return true
       }
       if !storagesAreEqual {return false}

@@ -23,94 +23,147 @@ fileprivate nonisolated struct _GeneratedWithProtocGenSwiftVersion: SwiftProtobu
 }
 
 /// Settings of a VM's processes that differ from the image and the defaults.
-package nonisolated struct Covey_V1_RuntimeOptions: Sendable {
+package nonisolated struct Covey_V1_RuntimeOptions: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// `name`, `uid`, `name:group` or `uid:gid` of the command, execs and probes. Default: the image's.
   package var user: String {
-    get {_user ?? String()}
-    set {_user = newValue}
+    get {_storage._user ?? String()}
+    set {_uniqueStorage()._user = newValue}
   }
   /// Returns true if `user` has been explicitly set.
-  package var hasUser: Bool {self._user != nil}
+  package var hasUser: Bool {_storage._user != nil}
   /// Clears the value of `user`. Subsequent reads from it will return its default value.
-  package mutating func clearUser() {self._user = nil}
+  package mutating func clearUser() {_uniqueStorage()._user = nil}
 
   /// Their working directory, created if it is missing. Default: the image's.
   package var workingDirectory: String {
-    get {_workingDirectory ?? String()}
-    set {_workingDirectory = newValue}
+    get {_storage._workingDirectory ?? String()}
+    set {_uniqueStorage()._workingDirectory = newValue}
   }
   /// Returns true if `workingDirectory` has been explicitly set.
-  package var hasWorkingDirectory: Bool {self._workingDirectory != nil}
+  package var hasWorkingDirectory: Bool {_storage._workingDirectory != nil}
   /// Clears the value of `workingDirectory`. Subsequent reads from it will return its default value.
-  package mutating func clearWorkingDirectory() {self._workingDirectory = nil}
+  package mutating func clearWorkingDirectory() {_uniqueStorage()._workingDirectory = nil}
 
   /// The guest's host name. Default: the VM's name.
   package var hostname: String {
-    get {_hostname ?? String()}
-    set {_hostname = newValue}
+    get {_storage._hostname ?? String()}
+    set {_uniqueStorage()._hostname = newValue}
   }
   /// Returns true if `hostname` has been explicitly set.
-  package var hasHostname: Bool {self._hostname != nil}
+  package var hasHostname: Bool {_storage._hostname != nil}
   /// Clears the value of `hostname`. Subsequent reads from it will return its default value.
-  package mutating func clearHostname() {self._hostname = nil}
+  package mutating func clearHostname() {_uniqueStorage()._hostname = nil}
 
   /// File systems in memory.
-  package var tmpfs: [Covey_V1_TmpfsMount] = []
+  package var tmpfs: [Covey_V1_TmpfsMount] {
+    get {_storage._tmpfs}
+    set {_uniqueStorage()._tmpfs = newValue}
+  }
 
   /// Resource limits.
-  package var ulimits: [Covey_V1_ResourceLimit] = []
+  package var ulimits: [Covey_V1_ResourceLimit] {
+    get {_storage._ulimits}
+    set {_uniqueStorage()._ulimits = newValue}
+  }
 
   /// Kernel parameters, set at each boot.
-  package var sysctls: Dictionary<String,String> = [:]
+  package var sysctls: Dictionary<String,String> {
+    get {_storage._sysctls}
+    set {_uniqueStorage()._sysctls = newValue}
+  }
 
   /// The signal that asks the command to stop, by name or number. Default: the image's, else SIGTERM.
   package var stopSignal: String {
-    get {_stopSignal ?? String()}
-    set {_stopSignal = newValue}
+    get {_storage._stopSignal ?? String()}
+    set {_uniqueStorage()._stopSignal = newValue}
   }
   /// Returns true if `stopSignal` has been explicitly set.
-  package var hasStopSignal: Bool {self._stopSignal != nil}
+  package var hasStopSignal: Bool {_storage._stopSignal != nil}
   /// Clears the value of `stopSignal`. Subsequent reads from it will return its default value.
-  package mutating func clearStopSignal() {self._stopSignal = nil}
+  package mutating func clearStopSignal() {_uniqueStorage()._stopSignal = nil}
 
   /// Whether the command is PID 1 of a PID namespace instead of running under an init.
-  package var noInit: Bool = false
+  package var noInit: Bool {
+    get {_storage._noInit}
+    set {_uniqueStorage()._noInit = newValue}
+  }
 
   /// Entries of /etc/hosts, as NAME=ADDRESS. The address host-gateway is that of the first network's gateway.
-  package var extraHosts: [String] = []
+  package var extraHosts: [String] {
+    get {_storage._extraHosts}
+    set {_uniqueStorage()._extraHosts = newValue}
+  }
 
   /// Whether the root file system is mounted read-only.
-  package var readOnlyRoot: Bool = false
+  package var readOnlyRoot: Bool {
+    get {_storage._readOnlyRoot}
+    set {_uniqueStorage()._readOnlyRoot = newValue}
+  }
 
   /// Where the guest has a socket of the Docker API. Only containers of that API are served.
   package var dockerSocket: String {
-    get {_dockerSocket ?? String()}
-    set {_dockerSocket = newValue}
+    get {_storage._dockerSocket ?? String()}
+    set {_uniqueStorage()._dockerSocket = newValue}
   }
   /// Returns true if `dockerSocket` has been explicitly set.
-  package var hasDockerSocket: Bool {self._dockerSocket != nil}
+  package var hasDockerSocket: Bool {_storage._dockerSocket != nil}
   /// Clears the value of `dockerSocket`. Subsequent reads from it will return its default value.
-  package mutating func clearDockerSocket() {self._dockerSocket = nil}
+  package mutating func clearDockerSocket() {_uniqueStorage()._dockerSocket = nil}
 
   /// Leaves out the image's entrypoint and command, so that the VM runs until it is stopped.
-  package var noCommand: Bool = false
+  package var noCommand: Bool {
+    get {_storage._noCommand}
+    set {_uniqueStorage()._noCommand = newValue}
+  }
 
   /// Blocks all traffic between this VM and other VMs, also within its networks.
-  package var isolated: Bool = false
+  package var isolated: Bool {
+    get {_storage._isolated}
+    set {_uniqueStorage()._isolated = newValue}
+  }
+
+  /// Supplementary groups of the command, execs and probes, by name or number.
+  package var groups: [String] {
+    get {_storage._groups}
+    set {_uniqueStorage()._groups = newValue}
+  }
+
+  /// How the guest resolves names; absent uses its first network's DNS server.
+  package var resolver: Covey_V1_ResolverOptions {
+    get {_storage._resolver ?? Covey_V1_ResolverOptions()}
+    set {_uniqueStorage()._resolver = newValue}
+  }
+  /// Returns true if `resolver` has been explicitly set.
+  package var hasResolver: Bool {_storage._resolver != nil}
+  /// Clears the value of `resolver`. Subsequent reads from it will return its default value.
+  package mutating func clearResolver() {_uniqueStorage()._resolver = nil}
+
+  /// Whether it may connect to services on its host, whatever its networks allow. Needs host-network:use.
+  package var reachesHost: Bool {
+    get {_storage._reachesHost}
+    set {_uniqueStorage()._reachesHost = newValue}
+  }
+
+  /// Lets it run in one kernel with the VMs that it shares a writable mount or a namespace with. Only for local callers
+  /// with host-share:use; for others it is dropped, or refused if it names a namespace.
+  package var kernelSharing: Covey_V1_KernelSharing {
+    get {_storage._kernelSharing ?? Covey_V1_KernelSharing()}
+    set {_uniqueStorage()._kernelSharing = newValue}
+  }
+  /// Returns true if `kernelSharing` has been explicitly set.
+  package var hasKernelSharing: Bool {_storage._kernelSharing != nil}
+  /// Clears the value of `kernelSharing`. Subsequent reads from it will return its default value.
+  package mutating func clearKernelSharing() {_uniqueStorage()._kernelSharing = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _user: String? = nil
-  fileprivate var _workingDirectory: String? = nil
-  fileprivate var _hostname: String? = nil
-  fileprivate var _stopSignal: String? = nil
-  fileprivate var _dockerSocket: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// A file system in a VM's memory, empty at each boot.
@@ -150,99 +203,258 @@ package nonisolated struct Covey_V1_ResourceLimit: Sendable {
   package init() {}
 }
 
+/// How a guest resolves names.
+package nonisolated struct Covey_V1_ResolverOptions: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Addresses of the DNS servers for names that are not those of VMs.
+  package var servers: [String] = []
+
+  /// Search domains, in place of "vm".
+  package var searchDomains: [String] = []
+
+  /// Options of resolv.conf, such as "ndots:2".
+  package var options: [String] = []
+
+  /// Whether the guest also answers DNS over UDP on 127.0.0.11.
+  package var onLoopback: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// Which namespaces of other VMs a VM joins. Each is the id of a VM of the same tenant and owner.
+package nonisolated struct Covey_V1_KernelSharing: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The uid of its creator, which the daemon sets. Only VMs of one owner share a kernel.
+  package var owner: UInt32 = 0
+
+  /// The VM whose interfaces and ports it uses.
+  package var network: String {
+    get {_network ?? String()}
+    set {_network = newValue}
+  }
+  /// Returns true if `network` has been explicitly set.
+  package var hasNetwork: Bool {self._network != nil}
+  /// Clears the value of `network`. Subsequent reads from it will return its default value.
+  package mutating func clearNetwork() {self._network = nil}
+
+  /// The VM whose System V IPC, message queues and /dev/shm it uses.
+  package var ipc: String {
+    get {_ipc ?? String()}
+    set {_ipc = newValue}
+  }
+  /// Returns true if `ipc` has been explicitly set.
+  package var hasIpc: Bool {self._ipc != nil}
+  /// Clears the value of `ipc`. Subsequent reads from it will return its default value.
+  package mutating func clearIpc() {self._ipc = nil}
+
+  /// The VM whose processes it sees.
+  package var pid: String {
+    get {_pid ?? String()}
+    set {_pid = newValue}
+  }
+  /// Returns true if `pid` has been explicitly set.
+  package var hasPid: Bool {self._pid != nil}
+  /// Clears the value of `pid`. Subsequent reads from it will return its default value.
+  package mutating func clearPid() {self._pid = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _network: String? = nil
+  fileprivate var _ipc: String? = nil
+  fileprivate var _pid: String? = nil
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0")
+
+  fileprivate class _StorageClass {
+    var _user: String? = nil
+    var _workingDirectory: String? = nil
+    var _hostname: String? = nil
+    var _tmpfs: [Covey_V1_TmpfsMount] = []
+    var _ulimits: [Covey_V1_ResourceLimit] = []
+    var _sysctls: Dictionary<String,String> = [:]
+    var _stopSignal: String? = nil
+    var _noInit: Bool = false
+    var _extraHosts: [String] = []
+    var _readOnlyRoot: Bool = false
+    var _dockerSocket: String? = nil
+    var _noCommand: Bool = false
+    var _isolated: Bool = false
+    var _groups: [String] = []
+    var _resolver: Covey_V1_ResolverOptions? = nil
+    var _reachesHost: Bool = false
+    var _kernelSharing: Covey_V1_KernelSharing? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _user = source._user
+      _workingDirectory = source._workingDirectory
+      _hostname = source._hostname
+      _tmpfs = source._tmpfs
+      _ulimits = source._ulimits
+      _sysctls = source._sysctls
+      _stopSignal = source._stopSignal
+      _noInit = source._noInit
+      _extraHosts = source._extraHosts
+      _readOnlyRoot = source._readOnlyRoot
+      _dockerSocket = source._dockerSocket
+      _noCommand = source._noCommand
+      _isolated = source._isolated
+      _groups = source._groups
+      _resolver = source._resolver
+      _reachesHost = source._reachesHost
+      _kernelSharing = source._kernelSharing
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self._user) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self._workingDirectory) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self._hostname) }()
-      case 4: try { try decoder.decodeRepeatedMessageField(value: &self.tmpfs) }()
-      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.ulimits) }()
-      case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.sysctls) }()
-      case 7: try { try decoder.decodeSingularStringField(value: &self._stopSignal) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.noInit) }()
-      case 9: try { try decoder.decodeRepeatedStringField(value: &self.extraHosts) }()
-      case 10: try { try decoder.decodeSingularBoolField(value: &self.readOnlyRoot) }()
-      case 11: try { try decoder.decodeSingularStringField(value: &self._dockerSocket) }()
-      case 12: try { try decoder.decodeSingularBoolField(value: &self.noCommand) }()
-      case 13: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._user) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._workingDirectory) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._hostname) }()
+        case 4: try { try decoder.decodeRepeatedMessageField(value: &_storage._tmpfs) }()
+        case 5: try { try decoder.decodeRepeatedMessageField(value: &_storage._ulimits) }()
+        case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._sysctls) }()
+        case 7: try { try decoder.decodeSingularStringField(value: &_storage._stopSignal) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._noInit) }()
+        case 9: try { try decoder.decodeRepeatedStringField(value: &_storage._extraHosts) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._readOnlyRoot) }()
+        case 11: try { try decoder.decodeSingularStringField(value: &_storage._dockerSocket) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._noCommand) }()
+        case 13: try { try decoder.decodeSingularBoolField(value: &_storage._isolated) }()
+        case 14: try { try decoder.decodeRepeatedStringField(value: &_storage._groups) }()
+        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._resolver) }()
+        case 16: try { try decoder.decodeSingularBoolField(value: &_storage._reachesHost) }()
+        case 17: try { try decoder.decodeSingularMessageField(value: &_storage._kernelSharing) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._user {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._workingDirectory {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._hostname {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
-    } }()
-    if !self.tmpfs.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.tmpfs, fieldNumber: 4)
-    }
-    if !self.ulimits.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.ulimits, fieldNumber: 5)
-    }
-    if !self.sysctls.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.sysctls, fieldNumber: 6)
-    }
-    try { if let v = self._stopSignal {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 7)
-    } }()
-    if self.noInit != false {
-      try visitor.visitSingularBoolField(value: self.noInit, fieldNumber: 8)
-    }
-    if !self.extraHosts.isEmpty {
-      try visitor.visitRepeatedStringField(value: self.extraHosts, fieldNumber: 9)
-    }
-    if self.readOnlyRoot != false {
-      try visitor.visitSingularBoolField(value: self.readOnlyRoot, fieldNumber: 10)
-    }
-    try { if let v = self._dockerSocket {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 11)
-    } }()
-    if self.noCommand != false {
-      try visitor.visitSingularBoolField(value: self.noCommand, fieldNumber: 12)
-    }
-    if self.isolated != false {
-      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 13)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._user {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._workingDirectory {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._hostname {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+      } }()
+      if !_storage._tmpfs.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._tmpfs, fieldNumber: 4)
+      }
+      if !_storage._ulimits.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._ulimits, fieldNumber: 5)
+      }
+      if !_storage._sysctls.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._sysctls, fieldNumber: 6)
+      }
+      try { if let v = _storage._stopSignal {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 7)
+      } }()
+      if _storage._noInit != false {
+        try visitor.visitSingularBoolField(value: _storage._noInit, fieldNumber: 8)
+      }
+      if !_storage._extraHosts.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._extraHosts, fieldNumber: 9)
+      }
+      if _storage._readOnlyRoot != false {
+        try visitor.visitSingularBoolField(value: _storage._readOnlyRoot, fieldNumber: 10)
+      }
+      try { if let v = _storage._dockerSocket {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 11)
+      } }()
+      if _storage._noCommand != false {
+        try visitor.visitSingularBoolField(value: _storage._noCommand, fieldNumber: 12)
+      }
+      if _storage._isolated != false {
+        try visitor.visitSingularBoolField(value: _storage._isolated, fieldNumber: 13)
+      }
+      if !_storage._groups.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._groups, fieldNumber: 14)
+      }
+      try { if let v = _storage._resolver {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      } }()
+      if _storage._reachesHost != false {
+        try visitor.visitSingularBoolField(value: _storage._reachesHost, fieldNumber: 16)
+      }
+      try { if let v = _storage._kernelSharing {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 17)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_RuntimeOptions, rhs: Covey_V1_RuntimeOptions) -> Bool {
-    if lhs._user != rhs._user {return false}
-    if lhs._workingDirectory != rhs._workingDirectory {return false}
-    if lhs._hostname != rhs._hostname {return false}
-    if lhs.tmpfs != rhs.tmpfs {return false}
-    if lhs.ulimits != rhs.ulimits {return false}
-    if lhs.sysctls != rhs.sysctls {return false}
-    if lhs._stopSignal != rhs._stopSignal {return false}
-    if lhs.noInit != rhs.noInit {return false}
-    if lhs.extraHosts != rhs.extraHosts {return false}
-    if lhs.readOnlyRoot != rhs.readOnlyRoot {return false}
-    if lhs._dockerSocket != rhs._dockerSocket {return false}
-    if lhs.noCommand != rhs.noCommand {return false}
-    if lhs.isolated != rhs.isolated {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._user != rhs_storage._user {return false}
+        if _storage._workingDirectory != rhs_storage._workingDirectory {return false}
+        if _storage._hostname != rhs_storage._hostname {return false}
+        if _storage._tmpfs != rhs_storage._tmpfs {return false}
+        if _storage._ulimits != rhs_storage._ulimits {return false}
+        if _storage._sysctls != rhs_storage._sysctls {return false}
+        if _storage._stopSignal != rhs_storage._stopSignal {return false}
+        if _storage._noInit != rhs_storage._noInit {return false}
+        if _storage._extraHosts != rhs_storage._extraHosts {return false}
+        if _storage._readOnlyRoot != rhs_storage._readOnlyRoot {return false}
+        if _storage._dockerSocket != rhs_storage._dockerSocket {return false}
+        if _storage._noCommand != rhs_storage._noCommand {return false}
+        if _storage._isolated != rhs_storage._isolated {return false}
+        if _storage._groups != rhs_storage._groups {return false}
+        if _storage._resolver != rhs_storage._resolver {return false}
+        if _storage._reachesHost != rhs_storage._reachesHost {return false}
+        if _storage._kernelSharing != rhs_storage._kernelSharing {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -318,6 +530,100 @@ nonisolated extension Covey_V1_ResourceLimit: SwiftProtobuf.Message, SwiftProtob
     if lhs.name != rhs.name {return false}
     if lhs.soft != rhs.soft {return false}
     if lhs.hard != rhs.hard {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ResolverOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ResolverOptions"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}servers\0\u{3}search_domains\0\u{1}options\0\u{3}on_loopback\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.servers) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.searchDomains) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.options) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.onLoopback) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.servers.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.servers, fieldNumber: 1)
+    }
+    if !self.searchDomains.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.searchDomains, fieldNumber: 2)
+    }
+    if !self.options.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.options, fieldNumber: 3)
+    }
+    if self.onLoopback != false {
+      try visitor.visitSingularBoolField(value: self.onLoopback, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ResolverOptions, rhs: Covey_V1_ResolverOptions) -> Bool {
+    if lhs.servers != rhs.servers {return false}
+    if lhs.searchDomains != rhs.searchDomains {return false}
+    if lhs.options != rhs.options {return false}
+    if lhs.onLoopback != rhs.onLoopback {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".KernelSharing"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}owner\0\u{1}network\0\u{1}ipc\0\u{1}pid\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.owner) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self._network) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self._ipc) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._pid) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.owner != 0 {
+      try visitor.visitSingularUInt32Field(value: self.owner, fieldNumber: 1)
+    }
+    try { if let v = self._network {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._ipc {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._pid {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_KernelSharing, rhs: Covey_V1_KernelSharing) -> Bool {
+    if lhs.owner != rhs.owner {return false}
+    if lhs._network != rhs._network {return false}
+    if lhs._ipc != rhs._ipc {return false}
+    if lhs._pid != rhs._pid {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1879,6 +1879,9 @@ package nonisolated struct Covey_V1_VolumeMount: Sendable {
   /// empty volume name creates one.
   package var anonymous: Bool = false
 
+  /// With create_volumes, the labels of the volume if it has to be created. A read-only one is created only if it has some.
+  package var labels: Dictionary<String,String> = [:]
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1925,6 +1928,10 @@ package nonisolated struct Covey_V1_SharedFolder: Sendable {
   package var gid: UInt32 = 0
 
   package var groups: [UInt32] = []
+
+  /// Whether it is a container's bind mount: the caller's ids are the same in the guest, attributes are not cached, and a
+  /// small read-only file is copied and kept up to date.
+  package var bind: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2765,6 +2772,12 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
   package var onExpiry: Covey_V1_ExpiryAction {
     get {_storage._onExpiry}
     set {_uniqueStorage()._onExpiry = newValue}
+  }
+
+  /// Import Debian's kernel first if the request names no kernel and there is none.
+  package var importKernel: Bool {
+    get {_storage._importKernel}
+    set {_uniqueStorage()._importKernel = newValue}
   }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -6154,7 +6167,7 @@ nonisolated extension Covey_V1_TrafficLimit: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Covey_V1_VolumeMount: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".VolumeMount"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}volume\0\u{3}volume_id\0\u{1}path\0\u{3}read_only\0\u{2}N\u{3}leaving\0\u{1}anonymous\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}volume\0\u{3}volume_id\0\u{1}path\0\u{3}read_only\0\u{2}N\u{3}leaving\0\u{1}anonymous\0\u{1}labels\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6168,6 +6181,7 @@ nonisolated extension Covey_V1_VolumeMount: SwiftProtobuf.Message, SwiftProtobuf
       case 4: try { try decoder.decodeSingularBoolField(value: &self.readOnly) }()
       case 210: try { try decoder.decodeSingularBoolField(value: &self.leaving) }()
       case 211: try { try decoder.decodeSingularBoolField(value: &self.anonymous) }()
+      case 212: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
       default: break
       }
     }
@@ -6196,6 +6210,9 @@ nonisolated extension Covey_V1_VolumeMount: SwiftProtobuf.Message, SwiftProtobuf
     if self.anonymous != false {
       try visitor.visitSingularBoolField(value: self.anonymous, fieldNumber: 211)
     }
+    if !self.labels.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.labels, fieldNumber: 212)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6206,6 +6223,7 @@ nonisolated extension Covey_V1_VolumeMount: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.readOnly != rhs.readOnly {return false}
     if lhs.leaving != rhs.leaving {return false}
     if lhs.anonymous != rhs.anonymous {return false}
+    if lhs.labels != rhs.labels {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6248,7 +6266,7 @@ nonisolated extension Covey_V1_ScratchDisk: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SharedFolder"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tag\0\u{3}host_path\0\u{1}path\0\u{3}read_only\0\u{1}uid\0\u{1}gid\0\u{1}groups\0\u{1}bind\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -6263,6 +6281,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
       case 5: try { try decoder.decodeSingularUInt32Field(value: &self.uid) }()
       case 6: try { try decoder.decodeSingularUInt32Field(value: &self.gid) }()
       case 7: try { try decoder.decodeRepeatedUInt32Field(value: &self.groups) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.bind) }()
       default: break
       }
     }
@@ -6290,6 +6309,9 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if !self.groups.isEmpty {
       try visitor.visitPackedUInt32Field(value: self.groups, fieldNumber: 7)
     }
+    if self.bind != false {
+      try visitor.visitSingularBoolField(value: self.bind, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -6301,6 +6323,7 @@ nonisolated extension Covey_V1_SharedFolder: SwiftProtobuf.Message, SwiftProtobu
     if lhs.uid != rhs.uid {return false}
     if lhs.gid != rhs.gid {return false}
     if lhs.groups != rhs.groups {return false}
+    if lhs.bind != rhs.bind {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6820,7 +6843,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{4}\u{8}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -6876,6 +6899,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _annotations: Dictionary<String,String> = [:]
     var _publishAll: Bool = false
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
+    var _importKernel: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6939,6 +6963,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _annotations = source._annotations
       _publishAll = source._publishAll
       _onExpiry = source._onExpiry
+      _importKernel = source._importKernel
     }
   }
 
@@ -7004,6 +7029,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 520: try { try decoder.decodeSingularMessageField(value: &_storage._command) }()
         case 521: try { try decoder.decodeSingularBoolField(value: &_storage._pull) }()
         case 522: try { try decoder.decodeSingularBoolField(value: &_storage._createVolumes) }()
+        case 523: try { try decoder.decodeSingularBoolField(value: &_storage._importKernel) }()
         case 530: try { try decoder.decodeSingularInt64Field(value: &_storage._cpuLimitMillis) }()
         case 531: try { try decoder.decodeSingularBoolField(value: &_storage._claimsAtStart) }()
         case 532: try { try decoder.decodeSingularBoolField(value: &_storage._forksVolumes) }()
@@ -7163,6 +7189,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._createVolumes != false {
         try visitor.visitSingularBoolField(value: _storage._createVolumes, fieldNumber: 522)
       }
+      if _storage._importKernel != false {
+        try visitor.visitSingularBoolField(value: _storage._importKernel, fieldNumber: 523)
+      }
       try { if let v = _storage._cpuLimitMillis {
         try visitor.visitSingularInt64Field(value: v, fieldNumber: 530)
       } }()
@@ -7243,6 +7272,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._annotations != rhs_storage._annotations {return false}
         if _storage._publishAll != rhs_storage._publishAll {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
+        if _storage._importKernel != rhs_storage._importKernel {return false}
         return true
       }
       if !storagesAreEqual {return false}

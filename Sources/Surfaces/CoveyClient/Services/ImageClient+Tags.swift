@@ -55,7 +55,8 @@ extension ImageClient {
         if let old = try await ifFound({ try await get(name) }), old.status.state == .ready,
             old.contentKey == image.contentKey
         {
-            return old
+            // This notes the time. Another tenant's shared image stays as it is.
+            return old.metadata.tenant == tenant ? try await rename(old, to: old.metadata.name) : old
         }
         if ImageName.isUntagged(image.metadata.name) { return try await rename(image, to: name) }
         return try await rename(client.operations.complete(tag("\(image.metadata.id)", as: Self.freshName)), to: name)

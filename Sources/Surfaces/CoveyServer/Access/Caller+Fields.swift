@@ -13,6 +13,7 @@ extension Caller {
         var spec = MachineSpec(request, cpus: 1, memory: ByteCount(0), accel: .auto)
         // No permission lets a remote caller share a directory; MachineResolution says so.
         spec.shares = []
+        spec.runtime?.kernelSharing = nil
         if request.removeWhenStopped, request.volumes.contains(where: \.anonymous) {
             try require(Permission(.volume, .delete), in: tenant, for: "an anonymous volume")
         }

@@ -10,6 +10,11 @@ extension ServiceContext {
         let tenant = try Tenant(named: tenant)
         let machine = try await repositories.machines.get(tenant, name)
         try checkUse(of: machine.spec, "vm \(machine.metadata.name)", in: tenant)
+        // Its root can reach whatever the other members have.
+        if machine.status.sharedKernel != nil, isUseRestricted(in: tenant) {
+            try Caller.acting.require(
+                Permission(.hostShare, .use), in: tenant, for: "vm \(machine.metadata.name) in a shared kernel")
+        }
         return machine
     }
 

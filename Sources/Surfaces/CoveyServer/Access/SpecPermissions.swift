@@ -20,6 +20,7 @@ extension MachineSpec {
         var needed: [SpecPermission] = []
         if !shares.isEmpty { needed.append(.init(.hostShare, for: "a directory of the host")) }
         if runtime?.dockerSocket != nil { needed.append(.init(.hostShare, for: "the Docker socket")) }
+        if runtime?.reachesHost == true { needed.append(.init(.hostNetwork, for: "access to the host")) }
         let free = Permission.tenantPorts
         if let port = (hostPorts + unclaimedPorts).first(where: { $0.hostPort != 0 && !free.contains($0.hostPort) }) {
             let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"
@@ -35,6 +36,7 @@ extension MachineSpec {
     /// What creating a VM with it needs, beyond `vm:create`.
     var creationPermissions: [SpecPermission] {
         var needed = hostPermissions
+        if runtime?.kernelSharing != nil { needed.append(.init(.hostShare, for: "a shared kernel")) }
         if !declaredVolumes.isEmpty { needed.append(.init(.volume, for: "attaching a volume")) }
         if networks.contains(where: { $0.network != Networks.defaultName }) {
             needed.append(.init(.network, for: "joining a network"))

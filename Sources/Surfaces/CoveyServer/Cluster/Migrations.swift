@@ -25,8 +25,9 @@ struct Migrations {
         try await repositories.nodes.require(.migration)
         try await repositories.restores.requireFinished()
         try machine.checkMovable()
+        try await MachineClaims(context: context).makeSoleHolder(machine)
         try await repositories.moves.volumes(of: machine)
-        let target = try await MoveTargets(repositories, from: context.settings.node).migration(of: machine, to: named)
+        let target = try await target(for: machine, named: named)
         let (mode, notLive) = try await resolve(mode, for: machine)
         if machine.status.driver == .firecracker, mode == .suspend || machine.status.suspended != nil {
             // An older node would take the saved memory for damaged.
@@ -44,6 +45,14 @@ struct Migrations {
         return Requested(
             machine: changed.machine, operation: changed.operation, node: try await repositories.nodes.name(of: target),
             mode: mode, notLive: notLive)
+    }
+
+    private func target(for machine: VirtualMachine, named: NodeID?) async throws -> NodeID {
+        let targets = MoveTargets(repositories, from: context.settings.node)
+        guard named == nil, let peers = try await MachineClaims(context: context).nodeOfPeers(of: machine),
+            try await repositories.nodes.get(peers).closure == nil
+        else { return try await targets.migration(of: machine, to: named) }
+        return try await targets.migration(of: machine, to: peers)
     }
 
     private func resolve(_ mode: MigrationMode, for machine: VirtualMachine) async throws -> (MigrationMode, String?) {

@@ -32,7 +32,7 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
         }
         switch header.source {
         case .debian:
-            return try await create(header, name: KernelService.debian, source: KernelService.debian)
+            return try await importDebian(header)
         case .file(let path):
             let file = path.split(separator: "/").last.map { String($0) } ?? path
             guard !file.isEmpty, file.utf8.count <= 255 else {
@@ -146,6 +146,10 @@ package struct KernelService: Covey_V1_Kernels.SimpleServiceProtocol, APIService
             try await gateway.finishSpool(on: node, token)
             return try await create(header, name: name, source: token.description)
         }
+    }
+
+    func importDebian(_ header: Covey_V1_ImportKernelHeader) async throws -> Covey_V1_KernelMutation {
+        try await create(header, name: KernelService.debian, source: KernelService.debian)
     }
 
     private func create(

@@ -4,9 +4,11 @@ internal import CoveyRepositories
 
 /// Chooses free host ports, and passes ports and volumes between VMs that claim them at their start.
 ///
-/// A spec's `ports` and `volumes` are always what the VM holds, so the store's checks keep each to one VM.
+/// A spec's `ports` and `volumes` are always what the VM holds, so the store's checks keep each to one VM, or
+/// to VMs that can share a kernel.
 struct MachineClaims: Sendable {
     private static let attempts = 64
+    private static let races = 8
 
     let context: ServiceContext
 
@@ -49,15 +51,32 @@ struct MachineClaims: Sendable {
         return spec
     }
 
+    /// Calls `create` with the settled spec, and again while a concurrent request has taken a port or volume first.
+    func claiming<T>(
+        for requested: MachineSpec, in tenant: Tenant, on node: NodeID?, create: (MachineSpec) async throws -> T
+    ) async throws -> T {
+        var spec = try await settled(requested, in: tenant, on: node, dryRun: false)
+        for _ in 0..<Self.races {
+            do { return try await create(spec) } catch let error as CoveyError where error.code == .conflict {
+                let next = try await settled(requested, in: tenant, on: node, dryRun: false)
+                guard next != spec else { throw error }
+                spec = next
+            }
+        }
+        return try await create(spec)
+    }
+
     /// Takes what a VM has yet to claim from the stopped VMs of its tenant that yield it.
-    func makeRoom(for spec: MachineSpec, in tenant: String, on node: NodeID?) async throws {
+    func makeRoom(for spec: MachineSpec, in tenant: String, on node: NodeID?, sparing own: MachineID? = nil)
+        async throws
+    {
         guard spec.hasUnclaimed else { return }
         var holders: Set<MachineID> = []
         for node in try await candidates(node) {
             holders.formUnion(try await machines.holders(of: spec.unclaimedPorts, on: node))
         }
         for mount in spec.unclaimedVolumes { holders.formUnion(try await rivals(of: mount)) }
-        for holder in holders.sorted() {
+        for holder in holders.sorted() where holder != own {
             _ = try await ifFound {
                 try await machines.change(holder, requestID: context.requestID(""), parameters: "yield") { other in
                     guard other.metadata.tenant == tenant, other.yieldsClaims else { return }
@@ -68,6 +87,30 @@ struct MachineClaims: Sendable {
                 }
             }
         }
+    }
+
+    /// Takes a VM's volumes from the stopped VMs that have shared its kernel, so that they can move with it.
+    func makeSoleHolder(_ machine: VirtualMachine) async throws {
+        guard machine.spec.kernelSharing != nil else { return }
+        var spec = machine.spec
+        spec.unclaimedPorts = []
+        spec.unclaimedVolumes = spec.volumes
+        try await makeRoom(
+            for: spec, in: machine.metadata.tenant, on: machine.status.node, sparing: machine.metadata.id)
+    }
+
+    /// Another node with a VM that it shares a volume with, directly or through others; nil if none has gone ahead.
+    func nodeOfPeers(of machine: VirtualMachine) async throws -> NodeID? {
+        var volumes = Set(machine.spec.declaredVolumes.map(\.volumeID))
+        guard machine.spec.kernelSharing != nil, !volumes.isEmpty else { return nil }
+        var rest = try await machines.list(Tenant(machine.metadata.tenant)).items
+        while let index = rest.firstIndex(where: { !volumes.isDisjoint(with: $0.spec.declaredVolumes.map(\.volumeID)) })
+        {
+            let peer = rest.remove(at: index)
+            if let node = peer.status.node, node != machine.status.node { return node }
+            volumes.formUnion(peer.spec.declaredVolumes.map(\.volumeID))
+        }
+        return nil
     }
 
     /// The VMs whose use of a volume rules this mount out.

@@ -60,6 +60,7 @@ struct MachineResolution: Sendable {
         try await checkFree(checksPorts ? spec.ports.filter { $0.hostPort != 0 } : [], cluster: spec.clusterPorts)
         spec.volumes = try await volumes(spec.volumes, tenant: tenant)
         spec.shares = shares
+        try await settleSharing(of: &spec, tenant: tenant)
         spec.imageID = image?.metadata.id
         spec.kernelID = kernel?.metadata.id
         return spec

@@ -40,7 +40,9 @@ struct MachineRouting: Sendable {
     mutating func narrow(for spec: MachineSpec, labels: [String: String], in tenant: Tenant) async throws {
         guard target == nil else { return }
         let choice = NodeChoice(context: context, tenant: tenant)
-        if labels[VirtualMachine.containerLabel] != nil {
+        if let other = spec.kernelSharing?.targets.min() {
+            target = try await context.repositories.machines.get(other).status.node
+        } else if labels[VirtualMachine.containerLabel] != nil {
             target = try await choice.node(for: spec)
         } else if spec.claimsAtStart {
             target = try await choice.nodeOfVolumes(of: spec)

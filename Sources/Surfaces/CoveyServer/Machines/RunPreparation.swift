@@ -31,7 +31,9 @@ struct RunPreparation: Sendable {
             request.volumes[index].volume = SHA256.hash(data: Array("\(seed) \(mount.path)".utf8)).hexadecimal
             request.volumes[index].anonymous = true
         }
-        let missing = steps.createsVolumes ? try await missingVolumes(of: request) : []
+        let missing =
+            steps.createsVolumes ? try await missingVolumes(of: request, labelled: Set(steps.volumeLabels.keys)) : []
+        if steps.importsKernel, !request.hasKernel, !request.dryRun { try await provideKernel() }
         var trial = request
         trial.dryRun = true
         trial.volumes.removeAll { missing.contains($0.volume) }
@@ -55,20 +57,21 @@ struct RunPreparation: Sendable {
         for name in missing where !request.dryRun {
             let isAnonymous = request.volumes.contains { $0.volume == name && $0.anonymous }
             try await provideVolume(
-                name, labels: isAnonymous ? [Volume.anonymousLabel: ""] : [:], on: host)
+                name, labels: isAnonymous ? [Volume.anonymousLabel: ""] : steps.volumeLabels[name] ?? [:], on: host)
         }
         return request
     }
 
     /// Also those that are not ready yet, as when the request is repeated after a restart of the daemon.
-    private func missingVolumes(of request: Request) async throws -> [String] {
+    private func missingVolumes(of request: Request, labelled: Set<String>) async throws -> [String] {
         var missing: [String] = []
         guard !request.volumes.isEmpty else { return missing }
         // The trial lacks these mounts, so their permissions and paths are checked here.
         let machine = try MachineRequest(request)
         try Caller.acting.check(machine, in: tenant)
         _ = try await context.validation(on: MachineRouting(context, machine).target).spec(machine)
-        for name in machine.volumes.filter({ !$0.readOnly }).map(\.volume)
+        for name in machine.volumes.filter({ !$0.readOnly || labelled.contains($0.anonymous ? "" : $0.volume) }).map(
+            \.volume)
         where try await ifFound({ try await context.repositories.volumes.get(tenant, name) })?.status.state.isAwaited
             != false
         {
@@ -88,6 +91,22 @@ struct RunPreparation: Sendable {
         }
         if let node = planned.spec.placement?.nodeID { return node }
         return try await NodeChoice(context: context, tenant: tenant).node(for: planned.spec) ?? context.settings.node
+    }
+
+    /// Begins the import of Debian's kernel if the tenant has none. The VM's start waits for it.
+    private func provideKernel() async throws {
+        guard try await context.repositories.kernels.visible(to: tenant).isEmpty else { return }
+        let request = Covey_V1_ImportKernelRequest.with {
+            $0.header.tenant = "\(tenant)"
+            $0.header.debian = true
+        }
+        do {
+            _ = try await perform(Covey_V1_Kernels.Method.ImportKernel.descriptor, request) {
+                try await KernelService(context: context).importDebian(request.header)
+            }
+        } catch let error as CoveyError where error.code == .conflict {
+            // A concurrent request has begun it.
+        }
     }
 
     private func isInRegistryOnly(_ name: String) async throws -> Bool {
@@ -122,9 +141,16 @@ struct RunPreparation: Sendable {
     /// An existing volume is only awaited: it may be named by its id, which a new volume of that name would shadow.
     private func provideVolume(_ name: String, labels: [String: String], on node: NodeID) async throws {
         let repositories = context.repositories
-        guard let volume = try await ifFound({ try await repositories.volumes.get(tenant, name) }) else {
-            return try await context.finish(createVolume(name, labels: labels, on: node))
+        if try await ifFound({ try await repositories.volumes.get(tenant, name) }) == nil {
+            do { return try await context.finish(createVolume(name, labels: labels, on: node)) } catch let error
+                as CoveyError
+                where error.code == .conflict
+            {
+                // A concurrent request may have created it.
+                if try await ifFound({ try await repositories.volumes.get(tenant, name) }) == nil { throw error }
+            }
         }
+        let volume = try await repositories.volumes.get(tenant, name)
         if let creation = try await repositories.operations.latest(.createVolume, target: "\(volume.metadata.id)") {
             try await context.finish(creation)
         }

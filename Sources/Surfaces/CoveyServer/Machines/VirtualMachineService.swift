@@ -60,9 +60,9 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         try await routing.checkVolumes(of: spec)
         let name = try wish.name ?? MachineResolution.name(image: wish.image, requestID: requestID)
         let requested = spec
-        spec = try await MachineClaims(context: context).settled(
-            spec, in: tenant, on: routing.target, dryRun: request.dryRun)
+        let claims = MachineClaims(context: context)
         if request.dryRun {
+            spec = try await claims.settled(spec, in: tenant, on: routing.target, dryRun: true)
             let planned = try await context.repositories.machines.plan(
                 tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce, ttl: wish.ttl)
             var answer = mutation(planned, nil)
@@ -71,9 +71,11 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             }
             return answer
         }
-        let made = try await context.repositories.machines.create(
-            tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce,
-            ttl: wish.ttl, requestID: requestID, trace: ObservedCall.traceparent, requested: requested)
+        let made = try await claims.claiming(for: requested, in: tenant, on: routing.target) { spec in
+            try await context.repositories.machines.create(
+                tenant, name: name, labels: wish.labels, spec: spec, node: routing.boundAtOnce,
+                ttl: wish.ttl, requestID: requestID, trace: ObservedCall.traceparent, requested: requested)
+        }
         return mutation(
             made.machine.status.node == nil ? try await routing.decided(made.machine) : made.machine, made.operation)
     }

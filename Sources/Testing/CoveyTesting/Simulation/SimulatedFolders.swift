@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 package import CoveyVMM
 
 /// Serves folders on a ``SimulatedHost``: processes that live until they are ended.
@@ -7,6 +7,10 @@ package struct SimulatedFolders: FolderServer {
 
     /// A server on a host.
     package init(_ host: SimulatedHost) { self.host = host }
+
+    package func inspect(_ folder: SharedFolder, reading limit: Int?) -> ShareSource? { nil }
+
+    package func watch(_ folder: SharedFolder, report: @escaping @Sendable ([String]) async throws -> Void) {}
 
     package func serve(_ plan: SharePlan) async throws {
         try host.check("share")

@@ -400,6 +400,10 @@ package final class SimulatedSession: GuestSession {
         return SimulatedStream(host, name, id, from: 0)
     }
 
+    package func perform(_ request: GuestRequest, within limit: Duration) async throws {
+        throw CoveyError(.unsupported, "a simulated guest does not support this request")
+    }
+
     package func listen(_ isListening: Bool) {}
 
     package func close() async {

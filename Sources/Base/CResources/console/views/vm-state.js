@@ -50,7 +50,7 @@ export function isUnscheduled(vm) {
 
 /** @type {(vm: object) => object[]} The conditions that are not as they should be, except for readiness. */
 export function notableConditions(vm) {
-  const isHealthy = ({ type, state }) => ["Healthy", "BackedUp"].includes(type) && state === "true";
+  const isHealthy = ({ type, state }) => ["Healthy", "BackedUp", "SharedKernel"].includes(type) && state === "true";
   return vm.status.conditions.filter((candidate) => candidate.type !== "Ready" && !isHealthy(candidate));
 }
 

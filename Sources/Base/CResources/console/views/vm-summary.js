@@ -78,6 +78,7 @@ function details(vm, nodes) {
       .filter(Boolean).join(", "),
     Node: resourceLink("node", nodeName(nodes, status.node)),
     Driver: status.driver && [status.driver, status.accel].filter(Boolean).join(", "),
+    Kernel: status.conditions.find(({ type }) => type === "SharedKernel")?.message,
     Addresses: lines(status.addresses, code),
     Networks: lines(spec.networks, ({ network }) => resourceLink("network", network)),
     Ports: chips(spec.ports),

@@ -26,6 +26,14 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var noCommand = false
     /// Whether traffic to and from other VMs is blocked.
     @FalseWhenAbsent package var isolated = false
+    /// Supplementary groups of the command, execs and probes, by name or number.
+    @EmptyWhenAbsent package var groups: [String] = []
+    /// How the guest resolves names; nil uses its first network's DNS server.
+    package var resolver: ResolverOptions?
+    /// Whether it may connect to services on its host, whatever its networks allow.
+    @FalseWhenAbsent package var reachesHost = false
+    /// Nil for a VM that always has a kernel of its own.
+    package var kernelSharing: KernelSharing?
 
     /// The defaults.
     package init() {}

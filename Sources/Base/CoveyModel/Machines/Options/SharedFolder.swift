@@ -14,6 +14,9 @@ package struct SharedFolder: Hashable, Codable, Sendable {
     package var gid: UInt32
     /// The user's further groups.
     package var groups: [UInt32]
+    /// Whether it is a container's bind mount: its user's ids are the same in the guest, attributes are not cached, and a
+    /// small read-only file is copied and kept up to date.
+    @FalseWhenAbsent package var bind = false
 
     /// Makes a folder; the rights are nobody's until the daemon sets them.
     package init(
@@ -29,8 +32,11 @@ package struct SharedFolder: Hashable, Codable, Sendable {
         self.groups = groups
     }
 
+    /// Whether it is copied if it is a small file, which leaves the VM's memory free to be saved.
+    package var mayBeCopied: Bool { bind && readOnly }
+
     /// How many a machine can have.
-    package static let limit = 8
+    package static let limit = 32
     /// How many further groups its user can have.
     package static let mostGroups = ServedFolder.mostGroups
 

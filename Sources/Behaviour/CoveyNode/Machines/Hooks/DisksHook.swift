@@ -26,7 +26,7 @@ struct DisksHook: PrestartHook, GuestConfigurationHook {
                     resource: ResourceReference("volume", mount.volume), retryable: true)
             }
             let disk = try await volumes.disk(
-                of: volume, mount, slot: machine.status.slot(of: volume.metadata.id),
+                of: volume, launch.seat.opening(mount), slot: machine.status.slot(of: volume.metadata.id),
                 isMirrored: launch.plan.awaitsMigration)
             launch.plan.disks.append(disk)
         }

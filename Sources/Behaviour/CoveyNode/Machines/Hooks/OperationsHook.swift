@@ -88,11 +88,17 @@ final class OperationsHook: MessageHook, ReconcileHook, StatefulHook {
     }
 
     /// Ends all operations after the VM has been deleted.
-    func finishAfterDeletion() async throws {
+    ///
+    /// - Parameter startError: Why a VM that has removed itself did not start.
+    func finishAfterDeletion(startError: CoveyError?) async throws {
         for operation in operations.values.sorted(by: { $0.metadata.id < $1.metadata.id }) {
             let kept = operation.status.state
             try await update(operation) { status in
                 status.state = operation.spec.kind.stateOnceDeleted
+                if let startError, operation.spec.kind == .startMachine, !operation.spec.cancelRequested {
+                    status.state = .failed
+                    status.error = startError
+                }
                 if kept.isFinal { status.state = kept }
             }
         }

@@ -5,17 +5,17 @@ internal import CoveySystem
 internal import CoveyVMM
 internal import Logging
 
-/// Serves host directories to a run, with one process each, and reports the processes that exit.
+/// Serves host directories to a run, passes their changes on, and reports the servers that exit.
 final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, MessageHook, PoststopHook {
-    private struct ServerExited: WorkerMessage { let index: Int }
+    private struct ServerExited: WorkerMessage { let mount: SharedFolder }
+    private struct WatchFailed: WorkerMessage { let reason: String }
 
     /// The servers exit with their VMM, so a share counts as lost only if the VMM outlives it by this long.
     private static let lossDelay = Duration.seconds(2)
 
     private let vm: MachineContext
     private let servers: ShareServers
-    /// Indices into the spec's shares.
-    private var lost: Set<Int> = []
+    private var lost: [SharedFolder] = []
 
     init(_ vm: MachineContext, servers: ShareServers) {
         self.vm = vm
@@ -23,48 +23,89 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
     }
 
     func prestart(_ launch: inout Launch) async throws {
+        let generation = launch.plan.runGeneration
         if !launch.machine.spec.shares.isEmpty {
-            let generation = launch.plan.runGeneration
-            launch.undo.add { [servers] in try await servers.stop(generation) }
-            launch.plan.shares = try await servers.start(launch.machine.spec, generation, in: launch.plan.runFolder)
+            launch.undo.add { [servers, id = vm.id] in try await servers.stop(id, generation) }
+            // Only a VM whose shares are copies can have been saved.
+            launch.shares =
+                launch.restored == nil
+                ? try await servers.layout(of: launch.machine, run: generation, seat: launch.seat)
+                : ShareLayout(copying: launch.machine.spec.shares)
+            try await servers.start(launch.shares, for: &launch.plan, seat: launch.seat)
             launch.stopwatch.lap("shares")
         }
+        let mounts = RunMounts(
+            shares: launch.shares, writableVolumes: launch.seat.writableVolumes, hasGroup: launch.seat.hasGroup)
+        if mounts != RunMounts() { try await mounts.write(vm.id, generation, on: vm.node) }
         try vm.faults.reach("start.shares")
     }
 
     func configure(
         _ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities
-    ) throws {
-        guard machine.spec.shares.isEmpty || abilities.contains(.shares) else {
+    ) async throws {
+        guard !machine.spec.shares.isEmpty, let run = vm.run, let session = run.session else { return }
+        guard abilities.contains(.shares) else {
             throw CoveyError.agentTooOld(to: "mount shared directories")
         }
-        configuration.mounts += machine.spec.shares.map {
-            GuestMount(serial: $0.tag, path: $0.path, content: .share, readOnly: $0.readOnly)
+        let layout = try await Self.layout(of: run, vm)
+        for mount in layout.mounts where mount.kind == .copy {
+            try await ShareUpdates(mount: mount, server: servers.server, clock: vm.clock).sendCopy(to: session)
         }
+        configuration.mounts += layout.guestMounts
+    }
+
+    /// A run of an older release has one server for each share.
+    private static func layout(of run: ActiveRun, _ vm: MachineContext) async throws -> ShareLayout {
+        if let mounts = try await RunMounts.read(vm.id, run.generation, on: vm.node) { return mounts.shares }
+        guard run.vmm.handle.helpers != nil else { return ShareLayout() }
+        let machine = try await vm.node.overOutages { try await vm.store.load() }
+        return ShareLayout(machine, run: run.generation, sources: machine.spec.shares.map { _ in nil })
     }
 
     func observe(_ milestone: RunMilestone, of run: ActiveRun) {
         guard case .attached = milestone else { return }
         lost = []
-        for (index, name) in (run.vmm.handle.helpers ?? []).enumerated() {
-            run.spawn { [vm, servers] in
-                do {
-                    try await servers.waitForExit(name)
-                    try await vm.clock.sleep(SharesHook.lossDelay)
-                    run.post(ServerExited(index: index))
-                } catch {
-                    vm.logger.debug("share not watched", metadata: ["process": "\(name)", "error": "\(error)"])
+        run.spawn { [vm, servers] in
+            do {
+                let mounts = try await SharesHook.layout(of: run, vm).mounts
+                await withDiscardingTaskGroup { group in
+                    for mount in mounts {
+                        group.addTask { await SharesHook.awaitLoss(of: mount, run, servers) }
+                        group.addTask { await SharesHook.passChanges(of: mount, run, servers) }
+                    }
                 }
-            }
+            } catch { vm.logger.debug("shares not watched", metadata: ["error": "\(error)"]) }
+        }
+    }
+
+    private static func awaitLoss(of mount: ShareLayout.Mount, _ run: ActiveRun, _ servers: ShareServers) async {
+        guard let name = mount.process else { return }
+        do {
+            try await servers.waitForExit(name)
+            try await servers.node.clock.sleep(lossDelay)
+            run.post(ServerExited(mount: mount.folder))
+        } catch {
+            servers.node.logger.debug("share not watched", metadata: ["process": "\(name)", "error": "\(error)"])
+        }
+    }
+
+    private static func passChanges(of mount: ShareLayout.Mount, _ run: ActiveRun, _ servers: ShareServers) async {
+        do {
+            try await ShareUpdates(mount: mount, server: servers.server, clock: servers.node.clock).run(for: run)
+        } catch {
+            if !Task.isCancelled { run.post(WatchFailed(reason: CoveyError.wrapping(error).message)) }
         }
     }
 
     /// A lost share is only reported, because QEMU cannot connect to a new server.
     func handle(_ message: any WorkerMessage) async throws {
+        if let failed = message as? WatchFailed {
+            let text = "the guest is not told of the host's changes: \(failed.reason)"
+            try await vm.setCondition(Condition.shareEvents, .no, reason: "NotWatched", text)
+        }
         guard let exited = message as? ServerExited, vm.run?.state.isGoingDown == false else { return }
-        lost.insert(exited.index)
-        let shares = try await vm.store.load().spec.shares.enumerated().filter { lost.contains($0.offset) }
-        let names = shares.map { "\($0.element.hostPath) at \($0.element.path)" }.joined(separator: ", ")
+        lost.append(exited.mount)
+        let names = lost.sorted { $0.tag < $1.tag }.map { "\($0.hostPath) at \($0.path)" }.joined(separator: ", ")
         vm.logger.error("shared directory lost", metadata: ["folders": "\(names)"])
         try await vm.setCondition(
             Condition.shares, .no, reason: "ShareLost",
@@ -73,58 +114,12 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
 
     func poststop(_ handle: MachineHandle) async throws {
         // Without a stored handle (pid 0), it is unknown whether the run had servers.
-        if handle.process.pid == 0 || handle.helpers != nil { try await servers.stop(handle.runGeneration) }
+        if handle.process.pid == 0 || handle.helpers != nil { try await servers.stop(vm.id, handle.runGeneration) }
         try vm.faults.reach("clean.destroyed")
     }
 }
 
-/// The processes that serve a VM's shared directories.
-struct ShareServers: Sendable {
-    let vm: MachineContext
-    let server: any FolderServer
-    let supervisor: any ProcessSupervisor
-
-    /// If a server's exit made a launch fail, returns an error with the server's reason; otherwise `error`.
-    func explain(_ error: CoveyError, _ shares: [SharePlan]) async throws -> CoveyError {
-        guard !shares.isEmpty else { return error }
-        let exited = try await supervisor.processes().filter { $0.end != nil }.map(\.name)
-        guard let share = shares.first(where: { exited.contains($0.processName) }) else { return error }
-        let log = try await vm.pool.run {
-            fileExists(share.errorLog) ? try readFile(share.errorLog, limit: 1 << 16) : []
-        }
-        let reason = String(decoding: log, as: UTF8.self).split(separator: "\n").last.map { ": \($0)" } ?? ""
-        return CoveyError(
-            .failure, "cannot share directory \(share.folder.hostPath)\(reason)",
-            remedy: "virtiofsd needs user and mount namespaces with its own /proc; otherwise use covey cp or "
-                + "covey workspace", cause: error)
-    }
-
-    fileprivate func start(_ spec: MachineSpec, _ generation: Int64, in directory: String) async throws -> [SharePlan] {
-        let plans = spec.shares.enumerated().map { index, share in
-            SharePlan(share, index: index, of: vm.id, run: generation, memory: spec.memory, in: directory)
-        }
-        for plan in plans { try await server.serve(plan) }
-        return plans
-    }
-
-    fileprivate func stop(_ generation: Int64) async throws {
-        let prefix = SharePlan.processes(of: vm.id, run: generation)
-        for name in try await supervisor.processes().map(\.name) where name.hasPrefix(prefix) {
-            try await supervisor.kill(name)
-            _ = try await withDeadline(.seconds(10), "killing \(name)") { try await supervisor.waitForExit(name) }
-            try await supervisor.forget(name)
-        }
-    }
-
-    fileprivate func waitForExit(_ name: String) async throws {
-        while true {
-            do {
-                _ = try await ifFound { try await supervisor.waitForExit(name) }
-                return
-            } catch let error as CoveyError where error.code == .unavailable {
-                // The guard is restarting.
-                try await vm.clock.sleep(.seconds(1))
-            }
-        }
-    }
+extension Condition {
+    /// Says why a running VM gets no file events from one of its shares.
+    static let shareEvents = "ShareEvents"
 }

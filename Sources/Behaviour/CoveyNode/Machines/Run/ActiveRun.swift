@@ -23,10 +23,11 @@ final class ActiveRun: Sendable {
         var recorders: [String: Task<Int32?, Never>] = [:]
         var tasks: [Int: Task<Void, Never>] = [:]
         var lastTask = 0
+        var member: MemberVMM?
     }
 
     let generation: Int64
-    let vmm: any RunningVMM
+    private let own: any RunningVMM
     let link: GuestLink
     private let mailbox: Mailbox<Envelope>
     private let clock: NodeClock
@@ -38,12 +39,30 @@ final class ActiveRun: Sendable {
         _ vmm: any RunningVMM, generation: Int64, link: GuestLink, memory: SharedDescriptor?, of vm: MachineContext
     ) {
         self.generation = generation
-        self.vmm = vmm
+        own = vmm
         self.link = link
         mailbox = vm.mailbox
         clock = vm.clock
         logger = vm.logger
         shared = Mutex(Shared(state: RunStateMachine(at: vm.clock.uptime()), memory: memory))
+    }
+
+    /// What the worker acts on. While the run's kernel is shared, that is only its own part.
+    var vmm: any RunningVMM { member ?? own }
+
+    /// Nil while it has a kernel of its own.
+    var member: MemberVMM? {
+        own as? MemberVMM ?? shared.withLock { $0.member }.flatMap { $0.kernel.isGone ? nil : $0 }
+    }
+
+    /// Makes a run with its own VMM the first member of a shared kernel, for as long as that exists.
+    func share(as member: MemberVMM) {
+        shared.withLock { $0.member = member }
+        spawn {
+            for await case .exited(let exit) in member.events where !member.kernel.hasExited {
+                self.post(VMMEvent.exited(exit))
+            }
+        }
     }
 
     var state: RunStateMachine { shared.withLock { $0.state } }
@@ -185,6 +204,10 @@ final class ActiveRun: Sendable {
         for task in tasks { await task.value }
         for recorder in recorders { _ = await recorder.value }
         shared.withLock { $0.memory = nil }
+        if let member {
+            member.detach()
+            await own.detach()
+        }
     }
 }
 

@@ -21,6 +21,7 @@ struct Recovery {
     let revert: VolumeRevert
     let early: EarlyOperations
     let drivers: Drivers
+    let kernels: SharedKernels
     let supervisor: any ProcessSupervisor
 
     func recoverIfNeeded() async throws {
@@ -80,12 +81,17 @@ struct Recovery {
         }
         let driver = try drivers.named(handle.driver)
         do {
-            let vmm = try await callVMM { try await driver.adopt(handle) }
+            let member = try await callVMM { [kernels] in try await kernels.adopt(handle) }
+            let vmm: any RunningVMM =
+                if let member, !member.member.isFirst { member } else {
+                    try await callVMM { try await driver.adopt(handle) }
+                }
             do {
-                let isPaused = try await reconcile(vmm, machine)
+                let isPaused = try await reconcile(member.flatMap { $0.kernel.isOpen ? $0 : nil } ?? vmm, machine)
                 // Last, so that a failed adoption leaves no run behind and is repeated from its start.
                 vm.slot.update { $0.isUnresponsive = false }
-                runner.attach(vmm, generation: handle.runGeneration, isPaused: isPaused)
+                let run = runner.attach(vmm, generation: handle.runGeneration, isPaused: isPaused)
+                if let member, member.member.isFirst { run.share(as: member) }
             } catch {
                 await vmm.detach()
                 throw error

@@ -27,6 +27,7 @@ final class RunCleanup {
     private let vm: MachineContext
     private let hooks: Hooks
     private let drivers: Drivers
+    private let kernels: SharedKernels
     private let disks: any MachineDiskStore
     private let channels: ExecChannels
     private let supervisor: any ProcessSupervisor
@@ -34,12 +35,14 @@ final class RunCleanup {
     private(set) var unrecorded: EndedRun?
 
     init(
-        _ vm: MachineContext, hooks: Hooks, drivers: Drivers, disks: any MachineDiskStore, channels: ExecChannels,
+        _ vm: MachineContext, hooks: Hooks, drivers: Drivers, kernels: SharedKernels, disks: any MachineDiskStore,
+        channels: ExecChannels,
         supervisor: any ProcessSupervisor
     ) {
         self.vm = vm
         self.hooks = hooks
         self.drivers = drivers
+        self.kernels = kernels
         self.disks = disks
         self.channels = channels
         self.supervisor = supervisor
@@ -84,7 +87,9 @@ final class RunCleanup {
         guard generation > 0 else { return }
         let handle = handle(of: generation)
         let driver = try drivers.named(handle.driver)
-        try await withDeadline(Self.killLimit, "removing the VMM") { try await driver.destroy(handle) }
+        if try await !kernels.leave(handle) {
+            try await withDeadline(Self.killLimit, "removing the VMM") { try await driver.destroy(handle) }
+        }
         for hook in hooks.poststop { try await hook.poststop(handle) }
         let (layout, id) = (vm.layout, vm.id)
         try await vm.pool.run {
@@ -173,7 +178,10 @@ final class RunCleanup {
             case .programExited, .stopped, .poweredOff, .rebooted, .startFailed, .hostDown, .suspended:
                 status.lastError = nil
             }
-            for type in ["Healthy", "Ready", "GuestReachable", "Handle", "RestartNeeded", Condition.shares] {
+            for type in [
+                "Healthy", "Ready", "GuestReachable", "Handle", "RestartNeeded", Condition.shares,
+                Condition.shareEvents, Condition.separateLocks,
+            ] {
                 status.conditions.clear(type)
             }
         }

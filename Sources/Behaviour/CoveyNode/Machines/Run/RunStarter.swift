@@ -21,13 +21,17 @@ final class RunStarter {
     private let operations: OperationsHook
     private let templateStart: TemplateStart
     private let preparation: StartPreparation
+    private let seating: KernelSeating
     private var retries = 0
+    /// The start that is waiting for another VM of its group, and when it fails.
+    private var seatWait: (request: Int64, deadline: Duration)?
 
     init(
         _ vm: MachineContext, hooks: Hooks, runner: RunSupervisor, saved: SavedMemory, fork: ForkJob,
         shares: ShareServers, channels: ExecChannels, operations: OperationsHook, templateStart: TemplateStart,
-        preparation: StartPreparation
+        preparation: StartPreparation, seating: KernelSeating
     ) {
+        self.seating = seating
         self.vm = vm
         self.hooks = hooks
         self.runner = runner
@@ -43,6 +47,47 @@ final class RunStarter {
     /// Starts the VM, or undoes the attempt. Returns whether to plan again.
     func start(_ machine: VirtualMachine, _ reason: StartReason) async throws -> Bool {
         for hook in hooks.admission where try await !hook.admit(machine) { return false }
+        // Saved memory has a kernel of its own, and no VM of its group has started since.
+        if machine.status.suspended != nil, !machine.spec.startsCold {
+            return try await start(machine, reason, KernelSeat())
+        }
+        var isSeated = false
+        do {
+            // A kernel is not kept waiting for an image or a volume.
+            if machine.spec.kernelSharing != nil, !machine.beginsAsCopy,
+                try await preparation.awaitInputs(of: machine) == nil
+            {
+                return false
+            }
+            let result = try await seating.withSeat(for: machine) { seat in
+                isSeated = true
+                seatWait = nil
+                return try await start(machine, reason, machine.beginsAsCopy ? KernelSeat() : seat)
+            }
+            if result == nil { try waitForSeat(machine) }
+            return result ?? false
+        } catch let error where !isSeated && !error.stopsWorker {
+            let problem = CoveyError.wrapping(error)
+            if scheduleRetry(after: problem, undoFailed: false) { return false }
+            try await channels.beginRun(vm.id)
+            try await storePreparing(machine, reason)
+            return try await storeFailure(machine, problem)
+        }
+    }
+
+    private func waitForSeat(_ machine: VirtualMachine) throws {
+        let now = vm.clock.uptime()
+        let limit = vm.settings.readyLimit * 2
+        let request = machine.spec.startRequest + machine.spec.restartRequest
+        if seatWait?.request != request { seatWait = (request, now + limit) }
+        if let deadline = seatWait?.deadline, now < deadline { return vm.alarms.wake(after: .milliseconds(200)) }
+        seatWait = nil
+        throw CoveyError(
+            .conflict, "a VM that shares a mount or namespace with \(machine.metadata.name) was busy for \(limit.text)",
+            remedy: "see covey ps, and start it again")
+    }
+
+    private func start(_ machine: VirtualMachine, _ reason: StartReason, _ seat: KernelSeat) async throws -> Bool {
         let undo = UndoList()
         // Once the VMM may hold the only copy of the restored memory, a failure must not destroy it.
         var isHandedOver = false
@@ -58,18 +103,21 @@ final class RunStarter {
             try vm.faults.reach("start.image")
             if restored == nil || machine.beginsAsCopy { try await channels.beginRun(vm.id) }
             try await storePreparing(machine, reason)
-            guard let prepared = try await preparation.prepare(machine, artifacts, restoring: restored?.record) else {
+            guard
+                let prepared = try await preparation.prepare(
+                    machine, artifacts, restoring: restored?.record, seat: seat)
+            else {
                 return false
             }
             stopwatch.lap("disk")
             try vm.faults.reach("start.disk")
 
             let (current, generation) = try await storeIntent(prepared, restored, undo)
-            let plan = try await preparation.plan(current, prepared, generation: generation)
+            let plan = try await preparation.plan(seat.enlarged(current), prepared, generation: generation)
             var launch = Launch(
-                machine: current, restored: restored,
+                machine: seat.enlarged(current), restored: restored,
                 hasForeignAddresses: restored != nil && machine.mayHaveForeignIdentity, undo: undo,
-                stopwatch: stopwatch, plan: plan)
+                stopwatch: stopwatch, plan: plan, seat: seat)
             for hook in hooks.prestart { try await hook.prestart(&launch) }
             let launched = try await launchVMM(launch, prepared.driver)
             isHandedOver = restored != nil
@@ -129,7 +177,7 @@ final class RunStarter {
             status.timeline = []
             let stale = [
                 "GuestReachable", "Handle", "RestartNeeded", Condition.volumeKept, Condition.shares, "Idle",
-                Condition.outOfMemory, "Healthy",
+                Condition.outOfMemory, "Healthy", Condition.separateLocks, Condition.shareEvents,
             ]
             for type in stale { status.conditions.clear(type) }
         }
@@ -148,12 +196,20 @@ final class RunStarter {
     private func launchVMM(_ launch: Launch, _ driver: any VMMDriver) async throws -> LaunchedVMM {
         let launched: LaunchedVMM
         do {
-            launched = try await templateStart.launch(launch, on: driver)
+            if let kernel = launch.seat.kernel {
+                launched = LaunchedVMM(
+                    vmm: try await kernel.join(launch.plan, spec: launch.machine.spec, shares: launch.shares))
+            } else {
+                launched = try await templateStart.launch(launch, on: driver)
+            }
         } catch let error as CoveyError where error.resource != BootTemplates.resource {
             throw try await shares.explain(error, launch.plan.shares)
         }
         let vmm = launched.vmm
-        launch.undo.add { try await driver.destroy(vmm.handle) }
+        launch.undo.add {
+            guard let member = vmm as? MemberVMM else { return try await driver.destroy(vmm.handle) }
+            try await member.kernel.leave(member.member)
+        }
         try vm.faults.reach("start.launched")
         let (pool, path) = (vm.pool, vm.layout.handle(vm.id))
         try await pool.run { try HandleFile.write(vmm.handle, to: path) }

@@ -120,6 +120,9 @@ final class RunSupervisor {
         case .shutDownGuest(let grace): run.shutDownGuest(grace: grace, on: vm)
         case .kill:
             run.note(.killed)
+            // Its kernel may be handed back meanwhile.
+            if let member = run.member { try await member.kernel.kill(member.member) }
+            guard run.member == nil else { return }
             try await withDeadline(RunCleanup.killLimit, "killing the VMM") { [supervisor] in
                 try await supervisor.kill(run.vmm.handle.processName)
             }

@@ -19,7 +19,7 @@ final class StartPreparation {
     private let artifacts: LocalArtifacts
     private let volumes: VolumeDisks
     private let loans: DiskLoans
-    private let copyGuests: CopyGuestLauncher
+    private let copyGuests: CopyGuests
     private let drivers: Drivers
     private let disks: RootDiskProvider
     private let layers: DiskLayers
@@ -33,7 +33,7 @@ final class StartPreparation {
 
     init(
         _ vm: MachineContext, artifacts: LocalArtifacts, volumes: VolumeDisks, loans: DiskLoans,
-        copyGuests: CopyGuestLauncher, drivers: Drivers, disks: RootDiskProvider, layers: DiskLayers,
+        copyGuests: CopyGuests, drivers: Drivers, disks: RootDiskProvider, layers: DiskLayers,
         merge: MergeJob, restored: RestoredVolumes, revert: VolumeRevert, hostKeys: HostKeys,
         checkHost: @escaping @Sendable (StartNeeds) throws -> Void
     ) {
@@ -57,6 +57,7 @@ final class StartPreparation {
 
     /// The image and kernel, once they and the volumes are usable. Until then it is nil, and the worker is woken later.
     func awaitInputs(of machine: VirtualMachine) async throws -> BootArtifacts? {
+        try await copyGuests.endIfIdle(vm.id)
         guard let artifacts = try await artifacts.forBoot(of: machine) else { return nil }
         switch try await volumes.availability(for: machine) {
         case .ready: return artifacts
@@ -69,7 +70,8 @@ final class StartPreparation {
     }
 
     /// Checks the host and provisions the root disk; nil while the disk is lent. The phase must be stored first.
-    func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restoring run: RunRecord?) async throws
+    func prepare(_ machine: VirtualMachine, _ artifacts: BootArtifacts, restoring run: RunRecord?, seat: KernelSeat)
+        async throws
         -> Prepared?
     {
         if loans.isLent(vm.id) {
@@ -77,9 +79,11 @@ final class StartPreparation {
             return nil
         }
         copyWait = nil
-        try await copyGuests.removeVMM(of: vm.id)
+        try await copyGuests.launcher.removeVMM(of: vm.id)
         let driver =
-            if let run { try drivers.named(run.driver) } else { try await selectDriver(machine, artifacts.kernel) }
+            if let run { try drivers.named(run.driver) } else {
+                try await selectDriver(machine, artifacts.kernel, seat)
+            }
         _ = try await drivers.accelerator(for: machine, on: driver)
         let (kernel, image) = (artifacts.kernel, artifacts.image)
         // The size of an image that was still being built has not been charged yet.
@@ -116,16 +120,19 @@ final class StartPreparation {
     }
 
     /// The driver for a boot. The choice of `auto` is stored, so that copies and the scheduler know it.
-    private func selectDriver(_ machine: VirtualMachine, _ kernel: StoredKernel) async throws -> any VMMDriver {
-        let selected = await drivers.selecting(for: machine.spec, kernel: kernel)
+    private func selectDriver(_ machine: VirtualMachine, _ kernel: StoredKernel, _ seat: KernelSeat) async throws
+        -> any VMMDriver
+    {
+        var selected = await drivers.selecting(for: machine.spec, kernel: kernel)
+        if seat.hasGroup { selected.selectDriver(hostObstacle: "other containers cannot join a Firecracker VM") }
         if selected.driver != machine.spec.driver {
-            try await vm.store.updateSpec { spec in
+            try await vm.store.updateSpec { [selected] spec in
                 guard spec.driverSelection == machine.spec.driverSelection else { return }
                 spec.driver = selected.driver
                 spec.driverSelection = selected.driverSelection
             }
         }
-        return try drivers.named(selected.driver)
+        return try drivers.named(seat.kernel?.record.handle.driver ?? selected.driver)
     }
 
     /// A client decides how long `covey cp` lasts, so the wait has a deadline. Errors: ``ErrorCode/conflict`` after it.
@@ -159,6 +166,7 @@ extension LaunchPlan {
             consoleLog: layout.console(id), consoleLimit: node.settings.consoleLimit,
             user: node.instance.user(slot: slot), slots: shape?.slots?.count ?? 0)
         nestedVirtualization = machine.spec.nested
+        acceptsMembers = machine.spec.kernelSharing != nil && slots > 0
         givesMemoryBack = shape?.givesMemoryBack ?? false
         if let shape { memoryPadding = shape.memoryPadding(under: accelerator) }
     }

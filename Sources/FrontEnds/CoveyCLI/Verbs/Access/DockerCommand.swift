@@ -6,7 +6,7 @@ internal import CoveyModel
 struct DockerCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "docker", abstract: "Use Docker's clients with Covey.", discussion: "Example: covey docker env",
-        subcommands: [DockerEnvCommand.self])
+        subcommands: [DockerEnvCommand.self, DockerCheckCommand.self])
 }
 
 /// `covey docker env`.

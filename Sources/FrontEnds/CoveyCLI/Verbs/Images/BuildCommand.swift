@@ -95,6 +95,9 @@ struct BuildCommand: Verb {
         }
         for chunk in log.use({ $0.result }) { try await streams.write(STDERR_FILENO, chunk.bytes) }
         throw CoveyError(
-            .failure, "the build failed", remedy: "see the step's output above; no image or tag has changed")
+            .failure, "the build failed",
+            remedy:
+                "see the step's output above; no image or tag has changed. For a flag that the builder does not know, "
+                + "start the Dockerfile with # syntax=docker/dockerfile:1")
     }
 }

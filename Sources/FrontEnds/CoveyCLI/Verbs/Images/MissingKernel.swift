@@ -21,7 +21,11 @@ struct MissingKernel: Sendable {
 
     /// Creates the VM, after an import if there is no kernel.
     func createMachine(_ client: CoveyClient) async throws -> Mutation<VirtualMachine> {
-        try await importing(client) { try await client.machines.create(request, steps: steps, dryRun: dryRun) }
+        let made = try await importing(client) {
+            try await client.machines.create(request, steps: steps, dryRun: dryRun)
+        }
+        await client.warnOfSeparateLocks(made.subject)
+        return made
     }
 
     /// Imports the kernel ahead of many concurrent requests, so that one failure or one Ctrl-C stops them all.

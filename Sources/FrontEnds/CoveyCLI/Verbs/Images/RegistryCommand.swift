@@ -51,6 +51,11 @@ struct RegistryLoginCommand: Verb {
         }
         let file = try await RegistryLogins().save(host, credentials)
         if !global.quiet { Standard.error("covey: credentials saved in \(file)\n") }
+        if !global.quiet, file == ProcessEnvironment["XDG_RUNTIME_DIR"].map({ "\($0)/containers/auth.json" }) {
+            Standard.error(
+                "covey: a logout or reboot removes that file; to keep a login, use docker login or REGISTRY_AUTH_FILE\n"
+            )
+        }
         Standard.output("\(host)\n")
         return 0
     }

@@ -70,7 +70,11 @@ struct ApplyCommand: Verb {
                 Column("ACTION") { $0.action }, Column("KIND") { $0.kind }, Column("NAME") { $0.name },
                 Column("WHAT") { $0.fields.isEmpty ? "-" : $0.fields.map(\.text).joined(separator: "; ") },
             ]
-            let application = StackApplication(stack: stack.name, client: client, quiet: global.quiet)
+            let created = plan.steps.filter { $0.action == .create }.map(\.resource)
+            let application = StackApplication(
+                stack: stack.name, client: client, quiet: global.quiet,
+                plannedVolumes: created.filter { $0.kind == .volumes }.map(\.name),
+                plannedNetworks: created.filter { $0.kind == .networks }.map(\.name))
             for step in plan.steps {
                 let waiting = try await application.carryOut(step, dryRun: dryRun)
                 if waiting.isEmpty || global.quiet { continue }

@@ -28,7 +28,7 @@ struct VolumeAttachCommand: ClientVerb {
         if both.machine.status.phase == .running {
             let change = FieldChange(field: "volumes.\(both.volume.metadata.name)", from: nil, to: place.path)
             try await LiveWait(quiet: global.quiet).wait(client, both.machine, [change])
-        } else if both.machine.isUp, !both.machine.status.volumes.contains(both.volume.metadata.id), !global.quiet {
+        } else if both.machine.hasVMM, !both.machine.status.volumes.contains(both.volume.metadata.id), !global.quiet {
             Standard.error(
                 "covey: vm \(name) is running and needs a restart to use the volume: covey vm restart \(name)\n")
         }
@@ -84,7 +84,7 @@ struct VolumePlace: ExpressibleByArgument, Sendable {
 
 extension VirtualMachine {
     /// Whether its VMM runs or is about to.
-    fileprivate var isUp: Bool {
+    fileprivate var hasVMM: Bool {
         switch status.phase {
         case .scheduled, .preparing, .starting, .running, .paused: true
         case .pending, .stopping, .stopped, .failed, .deleting, .unknown: false

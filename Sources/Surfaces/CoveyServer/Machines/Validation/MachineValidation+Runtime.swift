@@ -22,6 +22,11 @@ extension MachineValidation {
             throw CoveyError(
                 .invalid, "unknown signal \"\(signal)\"", remedy: "use a name such as SIGINT, or 1 to 64")
         }
+        try check(words: runtime.groups, "group")
+        if let resolver = runtime.resolver {
+            try check(
+                words: resolver.servers.map(\.description) + resolver.searchDomains + resolver.options, "DNS option")
+        }
         for limit in runtime.ulimits { try limit.check() }
         for (name, value) in sysctls.sorted(by: { $0.key < $1.key }) { try check(sysctl: name, value) }
         var paths = Set(taken.map(Self.plain))
@@ -43,6 +48,16 @@ extension MachineValidation {
         }
         if let path = workingDirectory, !path.hasPrefix("/") {
             throw CoveyError(.invalid, "the working directory \(path) is not absolute", remedy: "start it with /")
+        }
+    }
+
+    private func check(words: [String], _ what: String) throws(CoveyError) {
+        guard words.count <= Self.mostRuntimeItems else {
+            throw CoveyError(.invalid, "too many \(what)s", remedy: "use at most \(Self.mostRuntimeItems)")
+        }
+        for word in words where !(1...253).contains(word.utf8.count) || !word.utf8.allSatisfy({ $0 > 32 && $0 < 127 }) {
+            throw CoveyError(
+                .invalid, "the \(what) \"\(word.prefix(64))\" is not valid", remedy: "write it without spaces")
         }
     }
 

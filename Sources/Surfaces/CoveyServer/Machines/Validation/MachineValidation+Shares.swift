@@ -61,9 +61,11 @@ extension MachineResolution {
                 remedy: "drop to at most \(SharedFolder.mostGroups) groups, for example with sg or setpriv")
         }
         return wanted.enumerated().map { index, folder in
-            SharedFolder(
+            var shared = SharedFolder(
                 tag: "covey-share-\(index)", hostPath: folder.hostPath, path: MachineValidation.plain(folder.path),
                 readOnly: folder.readOnly, uid: rights.uid, gid: rights.gid, groups: rights.groups)
+            shared.bind = folder.bind
+            return shared
         }
     }
 }

@@ -29,6 +29,7 @@ struct VMStartCommand: ClientVerb {
     func perform(with client: CoveyClient) async throws -> Int32 {
         try await forEach(vms) { name in
             let asked = try await client.machines.start(name, cold: cold)
+            await client.warnOfSeparateLocks(asked.subject)
             try await CreateWait(goal: wait, limit: timeout?.duration, quiet: global.quiet).wait(client, asked)
             try global.printed.mutated(try await EffectWait(client: client).current(asked.subject), name: name)
         }

@@ -1,0 +1,47 @@
+#include "covey_watch.h"
+
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <string.h>
+#include <sys/fanotify.h>
+#include <sys/statfs.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#ifndef AT_HANDLE_FID
+#define AT_HANDLE_FID 0x200
+#endif
+
+// glibc's wrappers would change every thread.
+int covey_act_as(uint32_t user, uint32_t group, const uint32_t *groups, size_t count) {
+    if (syscall(SYS_setgroups, count, groups) != 0 || syscall(SYS_setresgid, -1, group, -1) != 0) return -1;
+    return (int)syscall(SYS_setresuid, -1, user, -1);
+}
+
+int covey_locate(const char *path) {
+    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_NO_MAGICLINKS};
+    return (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof how);
+}
+
+int covey_watch_open(void) {
+    return fanotify_init(FAN_CLOEXEC | FAN_NONBLOCK | FAN_REPORT_DFID_NAME | FAN_UNLIMITED_MARKS, O_RDONLY);
+}
+
+int covey_watch_directory(int group, int directory, uint8_t *key) {
+    const uint64_t changes = FAN_CREATE | FAN_DELETE | FAN_MOVE | FAN_MODIFY | FAN_ATTRIB;
+    if (fanotify_mark(group, FAN_MARK_ADD, changes | FAN_ONDIR | FAN_EVENT_ON_CHILD, directory, NULL) != 0) return -1;
+    struct statfs system;
+    if (fstatfs(directory, &system) != 0) return -1;
+    _Alignas(struct file_handle) uint8_t storage[sizeof(struct file_handle) + MAX_HANDLE_SZ];
+    struct file_handle *handle = (struct file_handle *)storage;
+    int mount;
+    handle->handle_bytes = MAX_HANDLE_SZ;
+    // Linux has that flag since 6.5.
+    if (name_to_handle_at(directory, "", handle, &mount, AT_EMPTY_PATH | AT_HANDLE_FID) != 0 &&
+        name_to_handle_at(directory, "", handle, &mount, AT_EMPTY_PATH) != 0)
+        return -1;
+    size_t length = sizeof *handle + handle->handle_bytes;
+    memcpy(key, &system.f_fsid, sizeof system.f_fsid);
+    memcpy(key + sizeof system.f_fsid, handle, length);
+    return (int)(sizeof system.f_fsid + length);
+}

@@ -1,0 +1,52 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyRepositories
+internal import CoveySystem
+internal import CoveyVMM
+
+/// Prepares a run for the VMs that may join it, and shows with whom it shares its kernel.
+struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
+    let vm: MachineContext
+    let machines: NodeMachines
+
+    func prestart(_ launch: inout Launch) async throws {
+        let seat = launch.seat
+        launch.plan.expectsMembers = launch.plan.acceptsMembers && (seat.hasGroup || launch.machine.spec.writesToMounts)
+        if let limit = launch.plan.cpuLimit, seat.hasGroup {
+            launch.plan.cpuLimit = max(limit, Double(launch.plan.cpus))
+        }
+        if let warning = seat.warning {
+            try await vm.setCondition(Condition.separateLocks, .yes, reason: "TwoKernels", warning)
+        }
+    }
+
+    func configure(
+        _ configuration: inout GuestConfiguration, of machine: VirtualMachine, abilities: GuestAbilities
+    ) async throws {
+        guard machine.spec.kernelSharing != nil, let run = vm.run, run.member == nil else { return }
+        let hasGroup = try await RunMounts.read(vm.id, run.generation, on: vm.node)?.hasGroup == true
+        configuration.hidesOtherProcesses = hasGroup || machine.spec.writesToMounts
+        if hasGroup { configuration.limits = GuestMember(named: GuestMember.first, machine.spec) }
+    }
+
+    func reconcile(_ machine: VirtualMachine) async throws {
+        guard let kernel = vm.run?.member?.kernel else {
+            return try await vm.clearCondition(Condition.sharedKernel, current: machine)
+        }
+        var names: [String] = []
+        for id in kernel.record.members.map(\.machine) where id != vm.id {
+            if let other = try await ifFound({ [machines] in try await machines.get(id) }) {
+                names.append(other.metadata.name)
+            }
+        }
+        let message =
+            names.isEmpty
+            ? "it is alone in a VM that was set up for sharing"
+            : "it shares its VM with \(names.sorted().joined(separator: ", "))"
+        try await vm.setCondition(Condition.sharedKernel, .yes, reason: kernel.id, message, current: machine)
+    }
+}
+
+extension MachineSpec {
+    fileprivate var writesToMounts: Bool { !writableVolumes.isEmpty || shares.contains { !$0.readOnly } }
+}

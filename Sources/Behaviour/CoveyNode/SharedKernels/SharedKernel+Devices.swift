@@ -1,0 +1,57 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import CoveyVMM
+
+// Whoever adds or removes a device has the turn.
+extension SharedKernel {
+    /// Plugs a device in. The guest finds it at its next scan.
+    func add(_ device: MemberDevice, as kind: KernelRecord.Device.Kind, for user: String) async throws {
+        guard let place = record.freePlace else {
+            throw CoveyError(
+                .exhausted, "the shared VM has no room for another disk, interface or bind mount",
+                remedy: "stop some of its containers, or mount a common parent directory")
+        }
+        let entry = KernelRecord.Device(kind: kind, place: place, users: [user])
+        try await update { record in
+            record.devices.append(entry)
+            if !record.bridges.contains(place.slot) { record.bridges.append(place.slot) }
+        }
+        do {
+            try await vmm().addBridge(slot: place.slot)
+            try await vmm().add(device, at: place)
+        } catch {
+            try await vmm().remove(at: place)
+            await forget { $0.devices.removeAll { $0 == entry } }
+            throw error
+        }
+    }
+
+    /// A share is kept while a VM is about to join, whose mounts may have been planned with it.
+    func removeUnusedDevices() async throws {
+        if !isReserved { try await remove(record.devices.filter(\.users.isEmpty)) }
+    }
+
+    func remove(_ devices: [KernelRecord.Device]) async throws {
+        guard !devices.isEmpty else { return }
+        try await keeper.run(
+            .release(
+                disks: devices.compactMap(\.serial), interfaces: devices.filter { $0.place == nil }.compactMap(\.mac),
+                places: devices.compactMap(\.place).map { KeeperCommand.Place(slot: $0.slot, number: $0.number) }))
+        let vmm = try await vmm()
+        for device in devices {
+            switch (device.place, device.kind) {
+            case (let place?, _): try await vmm.remove(at: place)
+            case (nil, .disk(let serial, _)): try await vmm.closeOwnDisk(serial: serial)
+            case (nil, .interface(_, let index)): try await vmm.closeOwnInterface(index)
+            case (nil, .share), (nil, .channels): break
+            }
+            if let server = device.server { try await supervisor.remove(server.process) }
+        }
+        await forget { $0.devices.removeAll(where: devices.contains) }
+    }
+
+    /// The shares that a VM can use while it has a reservation.
+    func servers() async throws -> [ShareLayout.Server] {
+        try await changes.run(0) { record.devices.compactMap(\.server) }
+    }
+}
