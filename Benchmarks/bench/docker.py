@@ -1,6 +1,9 @@
 """Docker's CLI and builds."""
 
+import os
+import shutil
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
@@ -68,3 +71,36 @@ def build(_: None, rounds: int, programs: str) -> list[Figure]:
             theirs.append(seconds([*inside, f"--build-arg=ROUND=b{number}"], daemon.environment))
         daemon.run("rm", "-f", "covey-builder")
     return [against("build", ours, theirs, "s", "buildx in the builder")]
+
+
+def rebuild(_: None, rounds: int, programs: str) -> list[Figure]:
+    """`covey build` on Debian with and without a changed line, in turns. The root is on the file system of TMPDIR."""
+    with Daemon(programs, place=tempfile.gettempdir()) as daemon:
+        context = Path(daemon.folder, "context")
+        context.mkdir()
+        (context / "Dockerfile").write_text("FROM base\nCOPY line /\n")
+        (context / "line").touch()
+        daemon.run("image", "build", "debian", limit=1200)
+        daemon.run("image", "tag", "debian", "base")
+        words = ["build", "-t", "app", str(context)]
+        daemon.run(*words, limit=1800)
+        # IDs sort by age.
+        size = max(Path(daemon.root).glob("images/*/root.ext4")).stat().st_blocks / 2048
+
+        def used() -> float:
+            os.sync()
+            builder = sum(file.stat().st_blocks for file in Path(daemon.root).glob("vms/*/*")) * 512
+            return (shutil.disk_usage(daemon.root).used - builder) / (1 << 20)
+
+        changed, unchanged, added = [], [], []
+        for number in range(rounds):
+            before = used()
+            (context / "line").write_text(f"{number}\n")
+            changed.append(seconds([daemon.covey, *words], daemon.environment))
+            added.append(used() - before)
+            unchanged.append(seconds([daemon.covey, *words], daemon.environment))
+        daemon.run("rm", "-f", "covey-builder")
+    return [
+        against("rebuild", changed, unchanged, "s", "an unchanged build"),
+        against("rebuild-space", added, [size] * rounds, "MiB", "the image's disk"),
+    ]

@@ -14,7 +14,7 @@ from .cluster import cluster_port, failover, forwarding, overlay, placements, sc
 from .copies import copy, copy_files
 from .daemon import Daemon, first_byte
 from .density import interfaces, stopped_vms
-from .docker import build, docker_run
+from .docker import build, docker_run, rebuild
 from .sandboxes import sandboxes
 from .figures import alone, against
 from .forks import fork_many, fork_memory, forks, snapshot_pause, starts
@@ -319,4 +319,5 @@ SUITES = {
     "hardware": (hardware, False, False),
     "docker-run": (docker_run, False, False),
     "build": (build, False, False),
+    "rebuild": (rebuild, False, False),
 }
