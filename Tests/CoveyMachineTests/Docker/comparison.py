@@ -25,6 +25,12 @@ class Comparison(Case):
         self.assertEqual(run(f"{HERE}/cli.sh", env=dockerd), (HERE / "cli.txt").read_text().strip())
         self.assertEqual(run(f"{HERE}/options.sh /srv", env=dockerd), (HERE / "options.txt").read_text().strip())
 
+    def test_what_the_builders_dockerd_cannot_do(self):
+        self.write("file", "unpacked")
+        run("docker create --name tiny -m 8m busybox cat /file")
+        run("sh -c", f"tar -cJC {self.directory} file | docker cp - tiny:/")
+        self.assertEqual(run("docker start -a tiny"), "unpacked")
+
     def test_host_gateway_opens_the_host_to_that_container_alone(self):
         self.write("index.html", "host")
         server = HTTPServer(("", 18085), lambda *call: SimpleHTTPRequestHandler(*call, directory=self.directory))

@@ -26,7 +26,7 @@ t rm -f late
 
 t create --name reader --volumes-from web busybox cat /d/copied /b/copied
 mkdir b d
-for kind in gzip xz bzip2; do
+for kind in gzip bzip2; do
     echo "$kind" | tee -a b/copied >>d/copied
     tar -c b/copied d/copied | "$kind" | t cp -q - reader:/
 done
@@ -37,8 +37,8 @@ for number in 1 2 3 4; do docker create --name "rival$number" -v raced:/d -p 180
 wait
 for number in 1 2 3 4; do t rm "rival$number"; done
 
-t run --rm -m 128m busybox sh -c 'dd if=/dev/zero of=/dev/null bs=120M count=1 2>&-'
-t run --rm -m 8m -u 70 --group-add nobody --group-add 4321 busybox sh -c 'id -G | xargs -n 1 | sort -n'
+t run --rm -m 128m --memory-swap -1 busybox sh -c 'dd if=/dev/zero of=/dev/null bs=120M count=1 2>&-'
+t run --rm -m 50m --memory-swap -1 -u 70 --group-add nobody --group-add 4321 busybox sh -c 'id -G | xargs -n 1 | sort -n'
 t run --rm --dns 10.9.8.7 --dns-search a.test --dns-option ndots:3 busybox grep -oE '^(nameserver 10.9.8.7|search a.test)|ndots:3' /etc/resolv.conf
 t run --rm -v fresh:/var:ro -v /dev/null:/etc/group busybox sh -c 'ls /var; wc -c </etc/group'
 t volume rm data raced fresh
