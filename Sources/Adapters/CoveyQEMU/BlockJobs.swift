@@ -110,7 +110,7 @@ extension QMPClient {
         for device in try await list("query-block") {
             guard let path = device["qdev"]?.text, let medium = device["inserted"],
                 let top = medium["node-name"]?.text, let size = medium["image"]?["virtual-size"]?.whole,
-                !top.hasPrefix(QEMUMachine.closedNode)
+                !top.hasPrefix(QEMUMemberDevices.closedNode)
             else { continue }
             let absolute = path.hasPrefix("/") ? path : "/machine/peripheral/\(path)"
             let serial = try await execute(

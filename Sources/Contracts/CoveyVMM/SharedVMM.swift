@@ -31,9 +31,14 @@ package struct BridgePlace: Hashable, Codable, Sendable {
     }
 }
 
-/// A VMM whose guest has several members. Its guest must scan for a new device, and let go of one before its removal.
-/// Every removal is idempotent, and also clears what an interrupted addition has left.
+/// A VMM whose guest has several members.
 package protocol SharedVMM: BackupVMM {
+    var devices: any MemberDevices { get }
+}
+
+/// The members' devices in a VMM. Its guest must scan for a new device, and let go of one before its removal.
+/// Every removal is idempotent, and also clears what an interrupted addition has left.
+package protocol MemberDevices: Sendable {
     func addBridge(slot: Int) async throws
 
     /// Waits for the guest to turn the slot off, and asks it to if it does not. The bridge's devices go with it.

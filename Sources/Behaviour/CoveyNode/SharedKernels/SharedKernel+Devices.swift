@@ -17,10 +17,10 @@ extension SharedKernel {
             if !record.bridges.contains(place.slot) { record.bridges.append(place.slot) }
         }
         do {
-            try await vmm().addBridge(slot: place.slot)
-            try await vmm().add(device, at: place)
+            try await vmm().devices.addBridge(slot: place.slot)
+            try await vmm().devices.add(device, at: place)
         } catch {
-            try await vmm().remove(at: place)
+            try await vmm().devices.remove(at: place)
             await forget { $0.devices.removeAll { $0 == entry } }
             throw error
         }
@@ -40,9 +40,9 @@ extension SharedKernel {
         let vmm = try await vmm()
         for device in devices {
             switch (device.place, device.kind) {
-            case (let place?, _): try await vmm.remove(at: place)
-            case (nil, .disk(let serial, _)): try await vmm.closeOwnDisk(serial: serial)
-            case (nil, .interface(_, let index)): try await vmm.closeOwnInterface(index)
+            case (let place?, _): try await vmm.devices.remove(at: place)
+            case (nil, .disk(let serial, _)): try await vmm.devices.closeOwnDisk(serial: serial)
+            case (nil, .interface(_, let index)): try await vmm.devices.closeOwnInterface(index)
             case (nil, .share), (nil, .channels): break
             }
             if let server = device.server { try await supervisor.remove(server.process) }

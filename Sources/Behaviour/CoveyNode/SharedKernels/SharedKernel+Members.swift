@@ -58,7 +58,7 @@ extension SharedKernel {
             try await add(.share(share), as: .share(server), for: member.name)
         }
         try await keeper.run(.scan(slots: record.bridges))
-        try await vmm().addChannel(named: member.name, socket: plan.guestSocket)
+        try await vmm().devices.addChannel(named: member.name, socket: plan.guestSocket)
         try await keeper.run(.start(guest))
     }
 
@@ -109,7 +109,7 @@ extension SharedKernel {
                         try await vmm().abortCopy()
                     }
                     try await remove(record.devices.filter { $0.users == [member.name] && $0.server == nil })
-                    if !member.isFirst { try await vmm().removeChannel(named: member.name) }
+                    if !member.isFirst { try await vmm().devices.removeChannel(named: member.name) }
                 }
             }
             await forget { record in

@@ -80,7 +80,7 @@ final class SharedKernel: Sendable {
                 try check("link", path) { link(controlSocket, path) }
             }
             try await add(.channels, as: .channels, for: "keeper")
-            try await vmm().addChannel(named: KeeperCommand.channel, socket: keeper.socket)
+            try await vmm().devices.addChannel(named: KeeperCommand.channel, socket: keeper.socket)
             try await session.perform(.shareKernel(first), within: KeeperLink.limit)
             try await update { $0.isOpen = true }
             state.withLock { $0.reservations += 1 }
@@ -176,8 +176,8 @@ final class SharedKernel: Sendable {
             do { try await keeper.send(.end(slots: record.bridges)) } catch {
                 warn("the keeper does not respond", error)
             }
-            for slot in record.bridges { try await vmm().removeBridge(slot: slot) }
-            try await vmm().removeChannel(named: KeeperCommand.channel)
+            for slot in record.bridges { try await vmm().devices.removeBridge(slot: slot) }
+            try await vmm().devices.removeChannel(named: KeeperCommand.channel)
         }
         try await finish()
     }

@@ -6,9 +6,13 @@ extension QEMUDriver: KernelSharingVMMDriver {
     package func share(_ handle: MachineHandle) async throws -> any SharedVMM { try await connect(handle) }
 }
 
+extension QEMUMachine: SharedVMM {
+    package var devices: any MemberDevices { QEMUMemberDevices(machine: self) }
+}
+
 /// Members' devices sit on PCI bridges in the hot-plug ports. The guest never enables a bridge's slots, so QEMU removes
 /// their devices at once. Source: QEMU, hw/pci/shpc.c (`shpc_device_unplug_request_cb`).
-extension QEMUMachine: SharedVMM {
+struct QEMUMemberDevices: MemberDevices {
     /// Begins the name of the empty node that replaces a closed disk.
     static let closedNode = "closed-"
     /// Above those of hot-plugged disks, copies and replication, with room for each disk's layers.
@@ -16,18 +20,21 @@ extension QEMUMachine: SharedVMM {
     private static let setsPerDisk: Int64 = 100
     private static let channels = "channels"
 
-    package func addBridge(slot: Int) async throws {
-        guard try await !hasDevice(Self.bridge(slot)) else { return }
+    let machine: QEMUMachine
+    private var client: QMPClient { machine.client }
+
+    func addBridge(slot: Int) async throws {
+        guard try await !machine.hasDevice(Self.bridge(slot)) else { return }
         try await client.execute(
             "device_add",
             .fields(["driver": "pcie-pci-bridge", "id": Self.bridge(slot), "bus": QEMUCommandLine.port(slot)]))
     }
 
-    package func removeBridge(slot: Int) async throws {
-        try await awaitRelease(of: Self.bridge(slot), "the bridge in slot \(slot)")
+    func removeBridge(slot: Int) async throws {
+        try await machine.awaitRelease(of: Self.bridge(slot), "the bridge in slot \(slot)")
     }
 
-    package func add(_ device: MemberDevice, at place: BridgePlace) async throws {
+    func add(_ device: MemberDevice, at place: BridgePlace) async throws {
         let name = Self.name(place)
         let options: JSONValue
         // The bridge has no I/O window, which transitional devices would need.
@@ -59,10 +66,10 @@ extension QEMUMachine: SharedVMM {
             "id": QEMUCommandLine.device(name), "bus": Self.bridge(place.slot), "addr": String(place.number, radix: 16),
         ])
         try await client.execute("device_add", .object(position.members.merging(options.members) { $1 }))
-        if case .disk(_, let limit?) = device { try await limits.limitDevice(of: name, to: limit) }
+        if case .disk(_, let limit?) = device { try await machine.limits.limitDevice(of: name, to: limit) }
     }
 
-    package func remove(at place: BridgePlace) async throws {
+    func remove(at place: BridgePlace) async throws {
         let name = Self.name(place)
         try await removeDevice(QEMUCommandLine.device(name))
         try await removeNodes(name)
@@ -71,7 +78,7 @@ extension QEMUMachine: SharedVMM {
         try await removeSocket(name)
     }
 
-    package func addChannel(named name: String, socket: String) async throws {
+    func addChannel(named name: String, socket: String) async throws {
         try await pass(as: name) { try listenUnix(socket, backlog: 8) }
         try await addSocket(name, listens: true)
         try await client.execute(
@@ -81,12 +88,12 @@ extension QEMUMachine: SharedVMM {
             ]))
     }
 
-    package func removeChannel(named name: String) async throws {
+    func removeChannel(named name: String) async throws {
         try await removeDevice(name)
         try await removeSocket(name)
     }
 
-    package func closeOwnDisk(serial: String) async throws {
+    func closeOwnDisk(serial: String) async throws {
         if let disk = try await client.disks().first(where: { $0.serial == serial }) {
             let empty = Self.closedNode + disk.node
             try await unlessRefused(
@@ -100,7 +107,7 @@ extension QEMUMachine: SharedVMM {
         }
     }
 
-    package func closeOwnInterface(_ index: Int) async throws {
+    func closeOwnInterface(_ index: Int) async throws {
         try await unlessRefused("netdev_del", .fields(["id": "net\(index)"]))
     }
 
@@ -123,11 +130,11 @@ extension QEMUMachine: SharedVMM {
         for (depth, layer) in layers.enumerated().reversed() {
             let node = Self.name(place) + (depth == 0 ? "" : "-layer\(depth - 1)")
             let set = Self.sets(place).lowerBound + Int64(depth)
-            let file = try await pool.run {
+            let file = try await machine.pool.run {
                 SharedDescriptor(try VMMFiles.open(layer.path, "disk", layer.readOnly ? .readOnly : .readWrite))
             }
             try await client.execute("add-fd", .fields(["fdset-id": set]), passing: file)
-            for options in Self.nodes(layer, node, set) {
+            for options in QEMUMachine.nodes(layer, node, set) {
                 // A null keeps QEMU from opening the backing file that the header names.
                 let isOverlay = options["driver"] == "qcow2"
                 try await client.execute("blockdev-add", isOverlay ? options.with(["backing": below]) : options)
@@ -138,7 +145,7 @@ extension QEMUMachine: SharedVMM {
 
     /// Removes a disk's nodes and descriptors. A node is refused until those above it, and its device, are gone.
     private func removeNodes(_ disk: String) async throws {
-        try await withDeadline(.seconds(30), "closing a disk") { [self] in
+        try await withDeadline(.seconds(30), "closing a disk") {
             var left = try await nodes(of: disk)
             while !left.isEmpty {
                 for node in left {
@@ -162,13 +169,13 @@ extension QEMUMachine: SharedVMM {
     }
 
     private func removeDevice(_ id: String) async throws {
-        guard try await hasDevice(id) else { return }
-        try await askToLetGo(id)
-        try await awaitRelease(of: id, "device \(id)")
+        guard try await machine.hasDevice(id) else { return }
+        try await machine.askToLetGo(id)
+        try await machine.awaitRelease(of: id, "device \(id)")
     }
 
     private func pass(as name: String, _ open: @escaping @Sendable () throws -> FileDescriptor) async throws {
-        let descriptor = try await pool.run { SharedDescriptor(try open()) }
+        let descriptor = try await machine.pool.run { SharedDescriptor(try open()) }
         try await client.execute("getfd", .fields(["fdname": name]), passing: descriptor)
     }
 
@@ -184,7 +191,7 @@ extension QEMUMachine: SharedVMM {
     /// QEMU refuses until the device that used it has been finalized.
     private func removeSocket(_ name: String) async throws {
         try await unlessRefused("closefd", .fields(["fdname": name]))
-        try await withDeadline(.seconds(30), "closing a socket") { [self] in
+        try await withDeadline(.seconds(30), "closing a socket") {
             try await client.wait { () async throws -> Void? in
                 try await unlessRefused("chardev-remove", .fields(["id": name]))
                 return try await client.list("query-chardev").contains { $0["label"]?.text == name } ? nil : ()
