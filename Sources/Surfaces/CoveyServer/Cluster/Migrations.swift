@@ -25,13 +25,18 @@ struct Migrations {
         try await repositories.nodes.require(.migration)
         try await repositories.restores.requireFinished()
         try machine.checkMovable()
-        try await MachineClaims(context: context).makeSoleHolder(machine)
-        try await repositories.moves.volumes(of: machine)
+        let sharesVolumes = machine.spec.kernelSharing != nil
+        if !sharesVolumes { try await repositories.moves.volumes(of: machine) }
         let target = try await target(for: machine, named: named)
         let (mode, notLive) = try await resolve(mode, for: machine)
         if machine.status.driver == .firecracker, mode == .suspend || machine.status.suspended != nil {
             // An older node would take the saved memory for damaged.
             try await repositories.nodes.require(.driverChoice)
+        }
+        if sharesVolumes {
+            // Last, so that a refused move leaves the claims of stopped peers alone.
+            try await MachineClaims(context: context).makeSoleHolder(machine)
+            try await repositories.moves.volumes(of: machine)
         }
         let request = MigrationRequest(machine.metadata.id, to: target, mode: mode)
         let changed = try await repositories.machines.updateSpec(
