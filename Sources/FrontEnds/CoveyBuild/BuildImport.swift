@@ -65,7 +65,7 @@ struct BuildImport: Sendable {
                 try await report("Imported \(ByteCount(Int64(before + bytes.count)).rounded)")
             }
             try await untilFirst {
-                try await push(to: receiver)
+                try await withDeadline(.seconds(3600), "importing the built image") { try await push(to: receiver) }
             } or: {
                 try await client.streams.serve(Builder.name, at: .port(ImageReceiver.port)) { connection, first in
                     // dockerd tries TLS first.
