@@ -1,5 +1,7 @@
 """Containers in a shared kernel."""
 
+import json
+import time
 from pathlib import Path
 
 from support import SOCKET, Case, add_images, eventually, fetch, inspect, kernels, kill_daemon, run, sh
@@ -128,3 +130,25 @@ class Sharing(Case):
                 for name in "ab":
                     self.assertEqual(run("sh -c", f"docker logs {name} 2>&1"), "wal ok 300\ndelete ok 300")
                 run("docker rm a b")
+
+    def test_members_return_together_after_the_daemon_and_their_vmm_have_died(self):
+        for name in "ab":
+            start(name, "-v data:/d --restart always", "sh -c 'hostname >>/d/starts; sync; echo up; sleep 900'")
+        eventually(lambda: run("docker logs b"))
+        pid = json.loads(run("covey vm inspect -o json a"))["status"]["pid"]
+        kill_daemon("sh", "-c", f'kill -9 {pid}; exec "$@"', "sh")
+        eventually(lambda: sh("b", "sort /d/starts", timeout=120).split() == list("aabb"))
+        self.assertEqual(kernels("a", "b"), 1)
+
+    def test_a_join_survives_a_daemon_kill_at_any_moment(self):
+        start("a")
+        for step in range(4):
+            run("docker create --name b -v data:/d busybox sleep 900")
+            starting = self.background("docker start b")
+            time.sleep(0.4 * step)
+            kill_daemon()
+            starting.wait(120)
+            eventually(lambda: run("docker start b") and sh("b", "echo up"))
+            sh("b", f"echo {step} >>/d/steps")
+            run("docker rm -f b")
+        self.assertEqual(sh("a", "cat /d/steps").split(), list("0123"))

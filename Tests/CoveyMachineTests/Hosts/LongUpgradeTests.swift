@@ -41,6 +41,9 @@ struct LongUpgradeTests {
         let asleep = try await host.bootID("asleep")
         try await host.succeed("vm", "suspend", "asleep")
         let worker = try await startTask(host)
+        try await host.succeed("image", "tag", "busybox", "box")
+        _ = try await docker(host, "run -d --name app -m 192m -v own:/d box sleep 900")
+        let container = try await host.bootID("app")
         let script = "i=0; while [ $i -lt 600 ]; do echo line $i; i=$((i+1)); usleep 50000; done; exit 6"
         let exec = try #require(try await host.succeed("exec", "-d", "old", "--", "sh", "-c", script).lines.first)
         let before = try await host.inspect("old")
@@ -66,6 +69,11 @@ struct LongUpgradeTests {
         #expect(try await host.bootID("old") == boot)
         #expect(try await agentVersion(host) == agent)
         try await finishTask(host, in: worker)
+        #expect(try await host.bootID("app") == container)
+        _ = try await docker(host, "exec app touch /d/kept")
+        #expect(try await docker(host, "inspect -f {{.HostConfig.Memory}} app") == ["\(192 << 20)"])
+        _ = try await docker(host, "rm -f app")
+        #expect(try await docker(host, "run --rm -v own:/d box ls /d/kept") == ["/d/kept"])
         let logs = try await host.succeed("logs", "-f", "old/\(exec)")
         #expect(logs.lines == (0..<600).map { "line \($0)" }, "\(logs.lines.count) lines")
         #expect(try await host.succeed("vm", "ls", "-l", "tier=web", "-q").lines == ["old"])
@@ -91,6 +99,14 @@ struct LongUpgradeTests {
         try await host.succeed("snapshot", "rm", "saved")
         try await claimFromPool(host)
         try await host.succeed("audit", "verify")
+    }
+
+    private func docker(_ host: TestHost, _ line: String) async throws -> [String] {
+        let environment = ["DOCKER_HOST=unix://\(host.root)/covey-docker.sock", "DOCKER_CONFIG=\(host.folder)"]
+        let words = try await [DockerClients.prefix() + "/bin/docker"] + line.split(separator: " ").map(String.init)
+        let outcome = try await runProgram("env", environment + words, limit: .seconds(180))
+        try #require(outcome.code == 0, "docker \(line): \(outcome.error)")
+        return outcome.lines
     }
 
     private func agentVersion(_ host: TestHost) async throws -> String? {
