@@ -92,11 +92,18 @@ def rebuild(_: None, rounds: int, programs: str) -> list[Figure]:
             builder = sum(file.stat().st_blocks for file in Path(daemon.root).glob("vms/*/*")) * 512
             return (shutil.disk_usage(daemon.root).used - builder) / (1 << 20)
 
+        def wait_for_packing() -> None:
+            for _ in range(60):
+                time.sleep(2)
+                if not any(file.with_name("root.ext4").exists() for file in Path(daemon.root).glob("images/*/base.ext4")):
+                    return
+
         changed, unchanged, added = [], [], []
         for number in range(rounds):
             before = used()
             (context / "line").write_text(f"{number}\n")
             changed.append(seconds([daemon.covey, *words], daemon.environment))
+            wait_for_packing()
             added.append(used() - before)
             unchanged.append(seconds([daemon.covey, *words], daemon.environment))
         daemon.run("rm", "-f", "covey-builder")

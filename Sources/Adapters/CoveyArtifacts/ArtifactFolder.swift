@@ -80,9 +80,11 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
     func load(_ id: Identifier<Subject>) throws -> Manifest? {
         let folder = path(id)
         guard fileExists(folder) else { return nil }
+        func read() throws -> Data { Data(try readFile("\(folder)/\(manifestName)", limit: 1 << 20)) }
         let manifest: Manifest
+        let bytes: Data
         do {
-            let bytes = Data(try readFile("\(folder)/\(manifestName)", limit: 1 << 20))
+            bytes = try read()
             let decoder = JSONDecoder()
             if let version = try? decoder.decode(ManifestVersion.self, from: bytes).version,
                 version > Manifest.currentVersion
@@ -106,7 +108,10 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
                 guard error.isErrno(ENOENT) else { throw error }
                 isThere = false
             }
-            guard isThere else { throw try setAside(id, "its file \(name) is missing or truncated", cause: nil) }
+            if isThere { continue }
+            // The artifact may have been changed or removed since its manifest was read.
+            guard (try? read()) == bytes else { return try load(id) }
+            throw try setAside(id, "its file \(name) is missing or truncated", cause: nil)
         }
         return manifest
     }
@@ -165,7 +170,9 @@ struct ArtifactFolder<Subject, Manifest: ArtifactManifest>: Sendable {
         return nil
     }
 
-    private func removeUnnamed(_ id: Identifier<Subject>) throws -> [String] {
+    /// Removes the files of an artifact that its manifest does not name, and returns their names.
+    @discardableResult
+    func removeUnnamed(_ id: Identifier<Subject>) throws -> [String] {
         let manifest: Manifest?
         do { manifest = try load(id) } catch is CoveyError { return [] }
         guard let manifest else { return [] }

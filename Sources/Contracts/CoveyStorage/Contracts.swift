@@ -83,6 +83,11 @@ package protocol ImageLibrary: Sendable {
     /// The image under an id. Errors: ``ErrorCode/notFound``, ``ErrorCode/corrupt``.
     func image(_ id: ImageID) async throws -> StoredImage
 
+    /// Frees most of an image's disk until ``image(_:)`` is called, if a related image is here.
+    ///
+    /// - Parameter isUnused: Asked while calls of ``image(_:)`` wait, so that no new user misses the change.
+    func pack(_ id: ImageID, if isUnused: @Sendable () async throws -> Bool) async throws
+
     /// The directory of each image on this node.
     func imagePaths() async throws -> [ImageID: String]
 

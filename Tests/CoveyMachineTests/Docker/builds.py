@@ -1,8 +1,9 @@
 """Dockerfiles. They need the builder's image."""
 
 import json
+from pathlib import Path
 
-from support import REGISTRY, Case, inspect, run
+from support import REGISTRY, SOCKET, Case, eventually, inspect, run
 
 DOCKERFILE = """
 FROM base AS first
@@ -63,7 +64,14 @@ class Builds(Case):
             output = run("sh -c", f"covey build -t {word} {self.directory} 2>&1")
             self.assertEqual("Imported 16" in output, word == "one", output)
         self.assertEqual(layers("two")[:2], [*layers("alpine:latest"), layers("one")[1]])
+        superseded = inspect("two")["Id"]
+        self.write("Dockerfile", "FROM two\nRUN echo >/third\n")
+        run(f"covey build -t two {self.directory}")
+        delta = eventually(lambda: max(Path(SOCKET).parent.glob("images/*/root.delta"), default=None))
+        eventually(lambda: not delta.with_name("root.ext4").exists())
+        self.assertLess(delta.stat().st_size, 1_700_000)
         run("docker rmi alpine one")
+        self.assertEqual(run(f"docker run --rm {superseded} cat /word"), "two")
         run(f"docker save -o {self.directory}/two.tar two")
         run("docker rmi two")
         run(f"docker load -i {self.directory}/two.tar")

@@ -5,7 +5,7 @@ internal import Glibc
 ///
 /// The kernel compares the bytes and counts the references, so neither file changes or depends on the other.
 struct SharedBlocks {
-    private static let block = 4096
+    private static let block = DiskBlocks.size
     /// Shorter runs would fragment the file for little gain. Btrfs takes no longer ones.
     private static let run = 8...4096
     /// FIDEDUPERANGE. Source: ioctl_fideduperange(2).
@@ -23,8 +23,8 @@ struct SharedBlocks {
 
     private func share(_ cancellation: Cancellation) throws {
         guard deduplicate(from: 0, to: 0, count: 1) else { return }
-        let old = try Self.hashes(of: source, cancellation)
-        let new = try Self.hashes(of: target, cancellation)
+        let old = try DiskBlocks(file: source).hashes(cancellation)
+        let new = try DiskBlocks(file: target).hashes(cancellation)
         let places = Dictionary(zip(old, old.indices)) { first, _ in first }
         var next = 0
         while next < new.count {
@@ -43,24 +43,5 @@ struct SharedBlocks {
         // `file_dedupe_range` with one destination, whose last field is the status.
         var range = [from * Self.block, count * Self.block, 1, Int(target), to * Self.block, 0, 0]
         return ioctl(source, Self.request, &range) == 0 && Int32(truncatingIfNeeded: range[6]) >= 0
-    }
-
-    /// One for each block, and 0 for a block of zeros.
-    private static func hashes(of file: Int32, _ cancellation: Cancellation) throws -> [Int] {
-        let zeros = [UInt8](repeating: 0, count: block)
-        var hashes: [Int] = []
-        while true {
-            try cancellation.check()
-            let bytes = try readBytes(file, at: hashes.count * block, count: 256 * block, "an image")
-            guard bytes.count >= block else { return hashes }
-            bytes.withUnsafeBytes { buffer in
-                guard let base = buffer.baseAddress else { return }
-                for start in stride(from: 0, through: buffer.count - block, by: block) {
-                    var hasher = Hasher()
-                    hasher.combine(bytes: UnsafeRawBufferPointer(start: base + start, count: block))
-                    hashes.append(memcmp(base + start, zeros, block) == 0 ? 0 : hasher.finalize())
-                }
-            }
-        }
     }
 }

@@ -2,7 +2,9 @@ internal import CoveyModel
 
 /// What is known of a stored image; `manifest.json` beside its file.
 struct ImageManifest: ArtifactManifest {
-    static var currentVersion: Int { 1 }
+    /// Only a packed image has version 2.
+    static var currentVersion: Int { 2 }
+    static let wholeVersion = 1
 
     var version: Int
     /// The ext4 file's name.
@@ -19,6 +21,9 @@ struct ImageManifest: ArtifactManifest {
     /// What its kernel is imported from, where it came with one.
     var kernel: KernelSourceFile?
 
+    /// The files that stand for the ext4 file while the image is packed, with their lengths.
+    var packed: [String: Int64]?
+
     /// A file beside the ext4 file.
     struct KernelSourceFile: Codable, Sendable {
         var name: String
@@ -27,7 +32,7 @@ struct ImageManifest: ArtifactManifest {
     }
 
     var files: [String: Int64] {
-        var files = [file: size]
+        var files = packed ?? [file: size]
         if let kernel { files[kernel.name] = kernel.size }
         return files
     }

@@ -6,10 +6,23 @@ internal import Glibc
 /// Further names, and what all takes.
 extension ImageStore {
     package func link(_ id: ImageID, to source: ImageID) async throws -> StoredImage {
-        try await guarded(id) {
+        // This unpacks the source.
+        _ = try await ifFound { try await image(source) }
+        return try await guarded(id) {
             try await turns.run(id) {
                 let manifest = try await pool.run { _ in try linked(id, to: source) }
                 return try await stored(id, manifest)
+            }
+        }
+    }
+
+    package func pack(_ id: ImageID, if isUnused: @Sendable () async throws -> Bool) async throws {
+        try await guarded(id) {
+            try await turns.run(id) {
+                guard let base = try await pool.run({ _ in try packed.base(for: id) }), try await isUnused() else {
+                    return
+                }
+                try await pool.run { try packed.pack(id, over: base, $0) }
             }
         }
     }
@@ -38,7 +51,7 @@ extension ImageStore {
     func linkDisk(ofManifest digest: String, to target: String) throws -> String? {
         for id in try listFolder(folder.root).compactMap({ ImageID($0) }) {
             // One that is damaged or being removed is passed over.
-            guard let other = try? folder.load(id), other.origin?.manifestDigest == digest,
+            guard let other = try? folder.load(id), other.packed == nil, other.origin?.manifestDigest == digest,
                 Glibc.link("\(folder.path(id))/\(other.file)", target) == 0
             else { continue }
             try StorageAllowance.current?.check(FileFacts(target).allocated, for: "the image")
@@ -49,14 +62,7 @@ extension ImageStore {
 
     /// Shares a new file's blocks with the image that has the most of its layers. Blocks.
     func shareBlocks(of target: String, _ origin: ImageOrigin, _ cancellation: Cancellation) throws {
-        let layers = Set(origin.layers.map(\.digest))
-        let relatives = try listFolder(folder.root).compactMap { name -> (common: Int64, path: String)? in
-            // One that is damaged or being removed is passed over.
-            guard let id = ImageID(name), let other = try? folder.load(id) else { return nil }
-            let common = (other.origin?.layers ?? []).filter { layers.contains($0.digest) }
-            return common.isEmpty ? nil : (common.reduce(0) { $0 + $1.size.bytes }, "\(folder.path(id))/\(other.file)")
-        }
-        guard let nearest = relatives.max(by: <) else { return }
+        guard let nearest = try packed.nearest(to: origin) else { return }
         do { try SharedBlocks.share(target, with: nearest.path, cancellation) } catch let error as SystemError
             where error.isErrno(ENOENT)
         {

@@ -10,6 +10,7 @@ package struct ImageStore: ImageLibrary {
     let pool = BlockingPool("covey-images")
     let turns = Turns<ImageID>()
     let layers: (any LayeredImages)?
+    var packed: PackedImages { PackedImages(folder: folder) }
 
     /// The mirror that Debian images are built from where they name none.
     private let mirror: String?
@@ -63,7 +64,7 @@ package struct ImageStore: ImageLibrary {
     ) async throws -> StoredImage {
         try await guarded(id) {
             try await turns.run(id) {
-                if let manifest = try await pool.run({ _ in try folder.load(id) }) {
+                if let manifest = try await pool.run({ try packed.whole(id, $0) }) {
                     return try await stored(id, manifest)
                 }
                 let staging = try await pool.run { _ in try folder.stage(id) }
@@ -81,9 +82,13 @@ package struct ImageStore: ImageLibrary {
 
     package func image(_ id: ImageID) async throws -> StoredImage {
         try await guarded(id) {
-            let manifest = try await pool.run { _ in try folder.load(id) }
-            guard let manifest else { throw CoveyError.notFound("image", id.description) }
-            return try await stored(id, manifest)
+            let missing = CoveyError.notFound("image", id.description)
+            // A build holds the turn too, and is not waited for.
+            guard try await pool.run({ _ in fileExists(folder.path(id)) }) else { throw missing }
+            return try await turns.run(id) {
+                guard let manifest = try await pool.run({ try packed.whole(id, $0) }) else { throw missing }
+                return try await stored(id, manifest)
+            }
         }
     }
 
@@ -149,7 +154,7 @@ package struct ImageStore: ImageLibrary {
         }
         let manifest = try await pool.run { cancellation in
             ImageManifest(
-                version: ImageManifest.currentVersion, file: ImageStore.fileName, size: try FileFacts(target).size,
+                version: ImageManifest.wholeVersion, file: ImageStore.fileName, size: try FileFacts(target).size,
                 digest: try made.digest ?? Digest.image(target, cancellation), configuration: made.configuration,
                 origin: made.unpacked?.origin,
                 kernel: try made.kernel.map { .init(name: $0, size: try FileFacts("\(staging)/\($0)").size) })

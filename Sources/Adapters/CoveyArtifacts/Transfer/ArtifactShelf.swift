@@ -30,6 +30,8 @@ package struct ArtifactShelf: ArtifactSource {
     }
 
     package func files(of artifact: ArtifactID) async throws -> [TransferFile] {
+        // A packed image is sent whole.
+        if case .image(let id) = artifact { _ = try await ifFound { try await images.image(id) } }
         let place = place(of: artifact)
         return try await pool.run { cancellation in
             guard let files = try place.files() else { throw CoveyError(.notFound, "it has no copy") }

@@ -21,6 +21,7 @@ final class ArtifactController: Sendable {
     private let spool: UploadSpool
     private let inventory: NodeInventory
     private let progress: ProgressBoard
+    private let packer: ImagePacker
     private let state = Mutex(State())
     private var lost: LostArtifacts { LostArtifacts(node: node, repositories: repositories, local: local) }
 
@@ -37,12 +38,14 @@ final class ArtifactController: Sendable {
         self.spool = spool
         self.inventory = inventory
         self.progress = progress
+        packer = ImagePacker(repositories: repositories, images: images, logger: node.logger)
     }
 
     /// Runs until it is cancelled. `changed` is called whenever an image or kernel has become ready or has failed.
     func run(_ changed: @escaping @Sendable () -> Void) async throws {
         try await inventory.sweepArtifacts()
         try await withThrowingDiscardingTaskGroup { group in
+            group.addTask { [packer] in await packer.run() }
             group.addTask { [self] in
                 try await ControllerLoop<Image>(node).run(
                     repositories.images.watch(), id: { $0.metadata.id },
@@ -115,6 +118,7 @@ final class ArtifactController: Sendable {
     private func reconcile(image id: ImageID, _ changed: @escaping @Sendable () -> Void) async throws -> Duration? {
         if let image = try await ifFound({ try await repositories.images.get(id) }) {
             try await consider(image, changed)
+            if image.status.state == .ready, ImageName.isUntagged(image.metadata.name) { packer.requestPass() }
             return try await lost.replace(image)
         }
         await drop("\(id)") { try await inventory.remove(id) }

@@ -55,6 +55,8 @@ package struct SimulatedArtifacts: ImageLibrary, KernelLibrary, LayeringDiskStor
 
     package func collect() async throws {}
 
+    package func pack(_ id: ImageID, if isUnused: @Sendable () async throws -> Bool) async throws {}
+
     package func imagePaths() async throws -> [ImageID: String] { [:] }
 
     package func remove(_ id: ImageID) async throws {}
