@@ -55,6 +55,7 @@ struct DirectoryArtifacts: ImageLibrary, KernelLibrary, ArtifactFetcher {
         try makeFolder(target)
     }
 
+    func pack(_ id: ImageID, if isUnused: @Sendable () async throws -> Bool) {}
     func imagePaths() throws -> [ImageID: String] { try paths(in: "\(root)/images") }
     func kernelPaths() throws -> [KernelID: String] { try paths(in: "\(root)/kernels") }
     func remove(_ id: ImageID) throws { try removeTree(path(id)) }
