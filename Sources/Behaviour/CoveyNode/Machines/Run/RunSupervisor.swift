@@ -177,6 +177,10 @@ final class RunSupervisor {
             throw error
         }
         guard let machine = found else { return }
+        // A new daemon repeats a suspend at once. The guest is about to stop, and would leave the handshake waiting.
+        if machine.spec.endsSuspended, run.state.isSaving || machine.status.isKept {
+            return await abandon(session, run)
+        }
         do {
             try await handshake(session, run, machine, unfinished: unfinished)
         } catch let error where !(error is FaultInjected) {
