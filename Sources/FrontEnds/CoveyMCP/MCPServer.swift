@@ -5,7 +5,7 @@ internal import CoveySystem
 
 /// The Model Context Protocol over a pair of streams: JSON-RPC 2.0, one message per line.
 package struct MCPServer: Sendable {
-    private static let versions = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"]
+    private static let progressInterval = 5
     private static let mostCalls = 32
 
     private let sandboxes: Sandboxes
@@ -57,20 +57,27 @@ package struct MCPServer: Sendable {
             return nil
         }
         let parameters = message["params"] ?? [:]
+        let revision = Revision(of: parameters)
+        if let refusal = revision.refusal, let id = message["id"] {
+            try await send(id, "error", refusal)
+            return nil
+        }
+        let offer: JSONValue = [
+            "capabilities": ["tools": [:]], "instructions": .string(sandboxes.settings.instructions),
+        ]
         switch (message["method"]?.text, message["id"]) {
         case ("notifications/cancelled", _): calls.use { $0[parameters["requestId"] ?? .null] }?.finish()
         case (nil, _), (_, nil): break
         case ("initialize", let id?):
-            let version = Self.versions.first { $0 == parameters["protocolVersion"]?.text } ?? Self.versions[0]
-            try await send(
-                id, "result",
-                [
-                    "protocolVersion": .string(version), "capabilities": ["tools": [:]],
-                    "serverInfo": ["name": "covey", "version": .string(CoveyVersion.current)],
-                    "instructions": .string(sandboxes.settings.instructions),
-                ])
-        case ("ping", let id?): try await send(id, "result", [:])
-        case ("tools/list", let id?): try await send(id, "result", .fields(["tools": Tool.all.map(\.json)]))
+            let version =
+                Revision.negotiated.first { $0 == parameters["protocolVersion"]?.text } ?? Revision.negotiated[0]
+            try await send(id, "result", offer.with(["protocolVersion": version, "serverInfo": Revision.server]))
+        case ("server/discover", let id?):
+            let result = offer.with(["supportedVersions": Revision.stateless])
+            try await send(id, "result", revision.complete(result, isCacheable: true))
+        case ("ping", let id?): try await send(id, "result", revision.complete([:]))
+        case ("tools/list", let id?):
+            try await send(id, "result", revision.complete(.fields(["tools": Tool.all.map(\.json)]), isCacheable: true))
         case ("tools/call", let id?):
             guard let tool = Tool.all.first(where: { $0.name == parameters["name"]?.text }) else {
                 try await refuse(id, -32602, "there is no such tool")
@@ -85,7 +92,10 @@ package struct MCPServer: Sendable {
             return {
                 defer { calls.use { $0[id] = nil } }
                 try await untilFirst {
-                    try await call(tool, Fields(parameters["arguments"]), id)
+                    let result = await reportingProgress(to: parameters["_meta"]?["progressToken"]) {
+                        await call(tool, Fields(parameters["arguments"]))
+                    }
+                    if !Task.isCancelled { try await send(id, "result", revision.complete(result)) }
                 } or: {
                     for await _ in cancellation {}
                 }
@@ -95,15 +105,33 @@ package struct MCPServer: Sendable {
         return nil
     }
 
-    private func call(_ tool: Tool, _ arguments: Fields, _ id: JSONValue) async throws {
+    private func call(_ tool: Tool, _ arguments: Fields) async -> JSONValue {
         func content(_ text: String) -> JSONValue { .array([["type": "text", "text": .string(text)]]) }
-        let result: JSONValue
         do {
             try tool.check(arguments)
             let value = try await tool.run(sandboxes, arguments)
-            result = ["content": content(try value.encoded()), "structuredContent": value]
-        } catch { result = ["content": content(error.oneLine), "isError": .bool(true)] }
-        if !Task.isCancelled { try await send(id, "result", result) }
+            return ["content": content(try value.encoded()), "structuredContent": value]
+        } catch {
+            let explained = await sandboxes.explain(error, in: arguments.members["sandbox"]?.text)
+            return ["content": content(explained.oneLine), "isError": .bool(true)]
+        }
+    }
+
+    /// Reports the seconds that have passed, which lets a client extend its timeout.
+    private func reportingProgress(to token: JSONValue?, _ work: () async -> JSONValue) async -> JSONValue {
+        guard let token else { return await work() }
+        return await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask {
+                for step in 1... {
+                    // A command gives no sign of its progress.
+                    try await Task.sleep(for: .seconds(Self.progressInterval))
+                    let progress = JSONValue.fields(["progressToken": token, "progress": step * Self.progressInterval])
+                    try await send(["method": "notifications/progress", "params": progress])
+                }
+            }
+            defer { group.cancelAll() }
+            return await work()
+        }
     }
 
     private func refuse(_ id: JSONValue, _ code: Int, _ message: String) async throws {
@@ -111,6 +139,10 @@ package struct MCPServer: Sendable {
     }
 
     private func send(_ id: JSONValue, _ kind: String, _ value: JSONValue) async throws {
-        try await write(Array(JSONValue.object(["jsonrpc": "2.0", "id": id, kind: value]).encoded().utf8) + [10])
+        try await send(.object(["id": id, kind: value]))
+    }
+
+    private func send(_ message: JSONValue) async throws {
+        try await write(Array(message.with(["jsonrpc": "2.0"]).encoded().utf8) + [10])
     }
 }

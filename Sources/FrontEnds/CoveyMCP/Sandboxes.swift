@@ -47,6 +47,21 @@ actor Sandboxes {
         return machine
     }
 
+    /// Gives an error a remedy that a model can follow.
+    func explain(_ error: any Error, in name: String?) async -> any Error {
+        guard var known = error as? CoveyError else { return error }
+        // Without the VM's state, the first error stands.
+        if let id = machines[name ?? ""]?.metadata.id,
+            (try? await client.machines.get("\(id)"))?.isRunningOrStarting == false
+        {
+            known.remedy =
+                "the sandbox has crashed or stopped: use revert_sandbox if it has a checkpoint, or else create_sandbox"
+        } else if let remedy = known.remedy, remedy.contains("covey ") {
+            known.remedy = "the user can do this on the host: \(remedy)"
+        }
+        return known
+    }
+
     func create() async throws -> String {
         if let builtIn = BuiltInImage(rawValue: settings.machine.image) {
             try await client.operations.complete(client.images.provide(builtIn))
@@ -55,7 +70,9 @@ actor Sandboxes {
             var request = settings.machine
             (request.name, request.ttl, request.labels) = (name, ttl, ["covey.mcp": "true"])
             (request.runtimeOptions.noCommand, request.imageHealth) = (true, .removal)
-            return try await client.machines.create(request)
+            var steps = RunSteps()
+            steps.importsKernel = true
+            return try await client.machines.create(request, steps: steps)
         }
     }
 

@@ -9,6 +9,8 @@ extension Tool {
     private static let path = Parameter(
         name: "path", about: "A path in the sandbox. A relative one starts in the home directory.")
     private static let longestRead = 64 << 10
+    /// Clients commonly give up after 60 s.
+    private static let defaultTimeout: Int64 = 50
 
     static let all = [
         Tool(name: "create_sandbox", about: "Start a new, isolated Linux VM, and return its name.", parameters: []) {
@@ -26,7 +28,8 @@ extension Tool {
                 Parameter(name: "command", about: "The command, for bash, or for sh if the image has no bash."),
                 Parameter(name: "cwd", about: "The working directory. Default: the home directory.", isRequired: false),
                 Parameter(
-                    name: "timeout", about: "Seconds until it is killed, up to 3600. Default: 60.", type: "integer",
+                    name: "timeout", about: "Seconds until it is killed, up to 3600. Default: \(defaultTimeout).",
+                    type: "integer",
                     isRequired: false),
             ], run: runCommand),
         Tool(
@@ -74,7 +77,7 @@ extension Tool {
 
     private static func runCommand(_ sandboxes: Sandboxes, _ arguments: Fields) async throws -> JSONValue {
         let (vm, user) = try await sandboxes.find(arguments.sandbox())
-        let seconds = try arguments.number("timeout") ?? 60
+        let seconds = try arguments.number("timeout") ?? defaultTimeout
         guard (1...3600).contains(seconds) else { throw CoveyError(.invalid, "timeout must be 1 to 3600") }
         let shell = #"[ -x /bin/bash ] && exec /bin/bash -c "$0"; exec sh -c "$0""#
         let program = try Program(
@@ -83,7 +86,7 @@ extension Tool {
         let (output, began) = (Guarded((standard: BoundedText(), error: BoundedText())), ContinuousClock.now)
         // The guest keeps the timeout, unless the command has broken it.
         let exit = try await withDeadline(.seconds(seconds + 30), "waiting for the command") {
-            try await sandboxes.client.execs.run(
+            try await sandboxes.client.execs.runOrKill(
                 vm, program, options: ExecOptions(timeout: .seconds(seconds), isLogin: true)
             ) { piece in
                 if case .stdout(let bytes) = piece { output.use { $0.standard.append(bytes) } }

@@ -31,6 +31,7 @@ class Agent(unittest.IsolatedAsyncioTestCase):
         self.addCleanup(covey, "rm", "foreign")
         server = StdioServerParameters(command="covey", args=["mcp", "--max", "2"], env=dict(os.environ))
         async with Client(server) as self.client:
+            self.assertEqual(self.client.protocol_version, "2026-07-28")
             self.assertIn("revert_sandbox", [tool.name for tool in (await self.client.list_tools()).tools])
             one = (await self.call("create_sandbox"))["sandbox"]
             await self.call("write_file", one, path="a.c", content=PROGRAM)
@@ -54,6 +55,31 @@ class Agent(unittest.IsolatedAsyncioTestCase):
             await self.call("create_sandbox", egress="open", error="no parameter egress")
             await self.call("delete_sandbox", "foreign", error="no such sandbox")
             await self.call("delete_sandbox", two)
+        eventually(is_clean)
+
+    async def test_progress_cancellation_and_a_crash(self):
+        server = StdioServerParameters(command="covey", args=["mcp"], env=dict(os.environ))
+        async with Client(server, mode="legacy") as self.client:
+            box = (await self.call("create_sandbox"))["sandbox"]
+            await self.call("checkpoint_sandbox", box)
+            progressed = asyncio.Event()
+
+            async def note(*_):
+                progressed.set()
+
+            def sleepers():
+                return covey("exec", box, "--", "sh", "-c", "pgrep -cx sleep || true")
+
+            arguments = {"sandbox": box, "command": "nohup sleep 900 & wait", "timeout": 900}
+            call = asyncio.create_task(self.client.call_tool("run_command", arguments, progress_callback=note))
+            await asyncio.wait_for(progressed.wait(), 120)
+            eventually(lambda: sleepers() == "1")
+            call.cancel()
+            await asyncio.to_thread(eventually, lambda: sleepers() == "0")
+            covey("kill", "--power-off", box)
+            await self.call("run_command", box, command="true", error="revert_sandbox")
+            await self.call("revert_sandbox", box)
+            self.assertEqual(await self.sh(box, "echo back"), "back\n")
         eventually(is_clean)
 
     def test_sandboxes_expire_when_the_server_is_killed(self):

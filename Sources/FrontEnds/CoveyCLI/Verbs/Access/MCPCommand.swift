@@ -40,7 +40,6 @@ struct MCPCommand: ClientVerb {
 
     func perform(with client: CoveyClient) async throws {
         let settings = try settings()
-        try await MissingKernel(request: MachineRequest(image: image), quiet: true).importAhead(client)
         let (streams, signals) = (try StandardStreams(), SignalStream([SIGINT, SIGTERM, SIGHUP]))
         defer { signals.stop() }
         let (pool, turn) = (BlockingPool("covey-mcp"), Guarded(()))
