@@ -44,6 +44,7 @@ let grpcPosix = Target.Dependency.product(name: "GRPCNIOTransportHTTP2Posix", pa
 let grpcProtobuf = Target.Dependency.product(name: "GRPCProtobuf", package: "grpc-swift-protobuf")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let nioHTTP1 = Target.Dependency.product(name: "NIOHTTP1", package: "swift-nio")
+let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
 let nioWebSocket = Target.Dependency.product(name: "NIOWebSocket", package: "swift-nio")
 let nioSSL = Target.Dependency.product(name: "NIOSSL", package: "swift-nio-ssl")
 let nioCertificateReloading = Target.Dependency.product(name: "NIOCertificateReloading", package: "swift-nio-extras")
@@ -93,7 +94,6 @@ let base: [Target] = [
     ),
     .target(name: "CArchive", linkerSettings: [.linkedLibrary("z")]),
     .target(name: "CDescriptors"),
-    .target(name: "CResources", exclude: ["console", "interpreter"]),
     // What every program needs, down to the smallest: sizes, times, addresses, ids, errors.
     module("CoveyValues", []),
     module("CoveyModel", ["CoveyValues"]),
@@ -181,7 +181,7 @@ let surfaces: [Target] = [
         "CoveyHTTP",
         [
             "CoveyAPI", "CoveyModel", "CoveySystem", crypto, grpcCore, hummingbird, hummingbirdTLS, logging, nioCore,
-            nioHTTP1, nioPosix, nioSSL, nioWebSocket,
+            nioEmbedded, nioHTTP1, nioPosix, nioSSL, nioWebSocket,
         ]),
     module(
         "CoveyServer",
@@ -191,22 +191,25 @@ let surfaces: [Target] = [
             grpcPosix, grpcProtobuf,
             nioCore, nioPosix, nioHTTP2, nioHPACK, logging, crypto, "CoveyStorage", nioSSL, nioCertificateReloading,
             "CoveyPKI", nioTLS, x509, protobuf, "CoveyTelemetry", nioWebSocket,
-            "CoveyArchive", "CDescriptors", "CResources", "CoveyGuestProtocol", "CoveyRPC",
+            "CoveyArchive", "CDescriptors", "CoveyGuestProtocol", "CoveyRPC",
         ]),
 ]
 
 let frontEnds: [Target] = [
+    .target(name: "CConsole", exclude: ["console"]),
+    .target(name: "CSandboxPrograms", exclude: ["interpreter", "templates"]),
     module("CoveyBuild", ["CoveyArchive", "CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
     module(
         "CoveyDocker",
         [
             "CoveyBuild", "CoveyClient", "CoveyAPI", "CoveyArchive", "CoveyHTTP", "CoveyModel", "CoveySystem", crypto,
-            logging, nioCore,
+            logging, nioCore, protobuf,
         ]),
     module(
         "CoveyE2B",
         [
-            "CoveyClient", "CoveyAPI", "CoveyHTTP", "CoveyModel", "CoveySystem", "CArchive", "CResources", crypto,
+            "CoveyClient", "CoveyAPI", "CoveyHTTP", "CoveyModel", "CoveySystem", "CArchive", "CSandboxPrograms",
+            "CoveyBuild", crypto,
             nioCore,
         ]),
     module("CoveyMCP", ["CoveyClient", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
@@ -256,7 +259,8 @@ let executables: [Target] = [
     .executableTarget(
         name: "covey",
         dependencies: [
-            "CoveyCluster", "CBuild", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon", "CoveyDoctor",
+            "CoveyCluster", "CBuild", "CConsole", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon",
+            "CoveyDoctor",
             "CoveyModel",
             "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
@@ -388,7 +392,8 @@ let suites: [Target] = [
     tests(
         "CoveyCLITests",
         [
-            "CoveyCLI", "CoveyClient", "CoveyAPI", "CoveyServer", "CoveyStore", "CoveyConfiguration", "CoveyModel",
+            "CoveyBuild", "CoveyCLI", "CoveyClient", "CoveyAPI", "CoveyServer", "CoveyStore", "CoveyConfiguration",
+            "CoveyModel",
             "CoveySystem", argumentParser, logging, yams,
         ]),
     // Real machines, root and the three programs: what a user does, end to end.

@@ -51,10 +51,10 @@ import Testing
     }
 
     @Test(
-        "a response of the builder that is cut off or absurd is an error",
+        "a message of the builder that is cut off or absurd is an error",
         arguments: ["2\r\n[]\r\n", "5\r\n[]", "-1\r\n", "ffffffffffffffffff\r\n"])
     func cutOff(body: String) async throws {
-        let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+        let head = "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
         var whole = try await MessageReader(first: Array("\(head)1\r\n[\r\n1\r\n]\r\n0\r\n\r\n".utf8)) { nil }
         #expect(try await whole.json() == .array([]))
         var broken = try await MessageReader(first: Array((head + body).utf8)) { nil }

@@ -58,13 +58,37 @@ struct ParsingTests {
         }
     }
 
-    @Test("a guest's chunked response ignores its length, extensions and interim responses")
-    func response() async throws {
-        let raw =
-            "HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n2;x=y\r\n42\r\n0\r\n\r\n"
-        var reader = try await MessageReader(source(raw.utf8, by: 3))
-        #expect(reader.status == 200 && reader.length == nil)
-        #expect(try await reader.json() == .integer(42))
+    @Test(
+        "a guest's response ends where its framing says, however it is split",
+        arguments: [
+            (
+                "GET", "103 Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x=y\r\n42\r\n0\r\n\r\n",
+                "42"
+            ),
+            ("GET", "200 OK\r\n\r\nto the end", "to the end"), ("HEAD", "200 OK\r\nContent-Length: 9\r\n\r\n", ""),
+            ("GET", "200 OK\r\nContent-Length: 1\r\n\r\nxHTTP/1.1 200 OK\r\n\r\n", "x"),
+            ("GET", "101 Go\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n\0raw\r\n", "\0raw\r\n"),
+            ("GET", "200 OK\r\nContent-Length: 9\r\n\r\nshort", nil), ("GET", "200", nil),
+            ("GET", "200 OK\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n0\r\n\r\n", nil),
+        ] as [(String, String, String?)])
+    func response(method: String, raw: String, body: String?) async throws {
+        func read(_ bytes: [UInt8], by size: Int) async throws -> String {
+            let request = try await OutgoingRequest(method, "/", headers: []) { _ in }
+            var reader = try await request.response(from: source(bytes, by: size))
+            var all: [UInt8] = []
+            while let part = try await reader.next() { all += part }
+            return String(decoding: all, as: UTF8.self)
+        }
+        let bytes = Array("HTTP/1.1 \(raw)".utf8)
+        for size in [1, 3, 1000] { #expect(await (try? read(bytes, by: size)) == body) }
+        // Whatever a guest changes, the reader ends, and invents nothing.
+        for index in bytes.indices {
+            for byte: UInt8 in [0, 10, 32, 49] {
+                var changed = bytes
+                changed[index] = byte
+                #expect(await (try? read(changed, by: 50))?.count ?? 0 < bytes.count)
+            }
+        }
     }
 
     @Test(

@@ -306,6 +306,7 @@ package struct Daemon: Sendable {
             rateLimit: settings.rateLimit.map { RateLimit(configured: $0) } ?? RateLimit(),
             catalogs: settings.catalogs.map(\.name))
         (server.remote, server.httpFrontEnd) = (settings.remote, settings.httpFrontEnd)
+        server.consoleFile = settings.consoleFile
         server.remote.names.append(host.name)
         return server
     }

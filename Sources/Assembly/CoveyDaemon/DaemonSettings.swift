@@ -67,6 +67,8 @@ package struct DaemonSettings: Sendable {
     package var frontEnds: (@Sendable (any InProcessAPI, String?) async throws -> Void)?
     /// Makes the front end that shares the HTTP listener.
     package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
+    /// A file of the web console by its path; nil if there is none.
+    package var consoleFile: @Sendable (String) -> String? = { _ in nil }
 
     /// Settings with defaults.
     package init(paths: DaemonPaths, root: String? = nil) {

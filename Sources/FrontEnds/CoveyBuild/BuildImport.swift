@@ -71,7 +71,7 @@ struct BuildImport: Sendable {
                     // dockerd tries TLS first.
                     guard first.first != 0x16 else { return }
                     var request = try await MessageReader(first: first, connection.read)
-                    try await connection.write(receiver.respond(to: &request).bytes)
+                    try await connection.write(receiver.respond(to: &request).encoded())
                     try await connection.close()
                 }
             }

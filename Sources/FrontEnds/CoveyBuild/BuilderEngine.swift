@@ -18,13 +18,14 @@ package struct BuilderEngine: Sendable {
         try await client.streams.withConnection(Builder.name, .socket("/run/docker.sock")) { connection in
             var fields = [("Host", "builder"), ("Connection", "close")] + headers
             if body != nil { fields.append(("Transfer-Encoding", "chunked")) }
-            try await connection.write(
-                Array("\(request) HTTP/1.1\r\n\(fields.map { "\($0): \($1)\r\n" }.joined())\r\n".utf8))
+            let method = request.prefix { $0 != " " }
+            let outgoing = try await OutgoingRequest(
+                String(method), String(request.dropFirst(method.count + 1)), headers: fields, to: connection.write)
             // dockerd may answer before it has read the body.
-            async let head = MessageReader(connection.read)
+            async let head = outgoing.response(from: connection.read)
             if let body {
-                try await body { if !$0.isEmpty { try await connection.write(MessageReader.chunk($0)) } }
-                try await connection.write(MessageReader.chunk([]))
+                try await body(outgoing.send)
+                try await outgoing.finish()
             }
             var response = try await head
             guard response.status < 400 else {

@@ -15,7 +15,8 @@ package struct BuilderImages: Sendable {
     /// Imports a build's result unless Covey has it, and moves the names to it.
     @discardableResult
     package func collect(_ id: ContentDigest, as names: [ImageReference]) async throws -> Image {
-        let known = try await client.images.list().first { $0.contentKey == "\(id)" && $0.status.state == .ready }
+        let known = try await client.images.list().filter { $0.contentKey == "\(id)" && $0.status.state == .ready }.min
+        { $0.metadata.id < $1.metadata.id }
         var image = if let known { known } else { try await BuildImport(id: id, engine: engine, report: report).run() }
         for name in names.reversed() { image = try await client.images.assign(name.familiar, to: image) }
         return image
@@ -49,7 +50,8 @@ package struct BuilderImages: Sendable {
         for (name, _) in try await tags() where Self.temporary.contains(name.familiarRepository) {
             _ = try await ifFound { try await engine.call("DELETE /images/\(name.familiar)?force=1") }
         }
-        do { try await engine.call(#"POST /images/prune?filters={"until":["24h"]}"#) } catch let error as CoveyError
+        do { try await engine.call("POST /images/prune?filters=%7B%22until%22:%5B%2224h%22%5D%7D") } catch let error
+            as CoveyError
             where error.code == .conflict
         {
             // A concurrent build is pruning.

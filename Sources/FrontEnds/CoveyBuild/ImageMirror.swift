@@ -31,25 +31,26 @@ struct ImageMirror: Sendable {
                 }
                 // dockerd tries TLS first.
                 guard first.first != 0x16 else { return }
-                try await respond(to: MessageReader(first: first, connection.read).startLine, connection.write)
+                try await respond(to: MessageReader(first: first, connection.read), connection.write)
                 try await connection.close()
             }
         }
     }
 
-    private func respond(to request: [String], _ write: @escaping ByteSink) async throws {
-        func head(_ status: String, _ length: Int64) async throws {
-            try await write(RegistryResponse(status, length: length).bytes)
+    private func respond(to request: MessageReader, _ write: @escaping ByteSink) async throws {
+        func head(_ status: Int, _ length: Int64) async throws {
+            try await write(ResponseHead.registry(status, length: length).encoded())
         }
-        guard request.count == 3, ["GET", "HEAD"].contains(request[0]) else {
-            return try await head("405 Read Only", 0)
+        guard ["GET", "HEAD"].contains(request.method) else {
+            return try await head(405, 0)
         }
-        let path = try RequestTarget(request[1]).path.filter { !$0.isEmpty }
-        if path == ["v2"] { return try await head("200 OK", 0) }
-        guard let (image, digest) = try await find(path) else { return try await head("404 Not Found", 0) }
-        let (id, sendsBody) = ("\(image.metadata.id)", request[0] == "GET")
+        let path = try RequestTarget(request.target).path.filter { !$0.isEmpty }
+        if path == ["v2"] { return try await head(200, 0) }
+        guard let (image, digest) = try await find(path) else { return try await head(404, 0) }
+        let id = "\(image.metadata.id)"
+        let sendsBody = request.method == "GET"
         if let layer = image.status.origin?.layers.first(where: { $0.digest == digest }) {
-            try await head("200 OK", layer.size.bytes)
+            try await head(200, layer.size.bytes)
             if sendsBody { try await client.images.export(id, blob: digest, output: write) }
             return
         }
@@ -58,10 +59,10 @@ struct ImageMirror: Sendable {
         let document = collected.use { $0 }
         let isDockers = JSONValue(bytes: document)?["mediaType"]?.text?.contains("docker") == true
         let type = isDockers ? "docker.distribution.manifest.v2" : "oci.image.manifest.v1"
-        let response = RegistryResponse(
-            "200 OK", length: Int64(document.count), "Content-Type: application/vnd.\(type)+json",
-            "Docker-Content-Digest: \(digest)")
-        try await write(response.bytes + (sendsBody ? document : []))
+        let response = ResponseHead.registry(
+            200, length: Int64(document.count), ("Content-Type", "application/vnd.\(type)+json"),
+            ("Docker-Content-Digest", "\(digest)"))
+        try await write(response.encoded() + (sendsBody ? document : []))
     }
 
     /// The blob at `v2/REPOSITORY/manifests/SELECTOR` or `v2/REPOSITORY/blobs/DIGEST`, and an image that has it.

@@ -30,38 +30,37 @@ final class ImageReceiver: Sendable {
     }
 
     /// Source: OCI distribution specification, "Pushing blobs".
-    func respond(to request: inout MessageReader) async throws -> RegistryResponse {
-        guard request.startLine.count == 3 else { return RegistryResponse("400 Bad Request") }
-        let target = try RequestTarget(request.startLine[1])
+    func respond(to request: inout MessageReader) async throws -> ResponseHead {
+        let target = try RequestTarget(request.target)
         let last = target.path.last { !$0.isEmpty } ?? ""
-        switch request.startLine[0] {
-        case "GET" where last == "v2": return RegistryResponse("200 OK")
+        switch request.method {
+        case "GET" where last == "v2": return .registry(200)
         case "HEAD":
             guard let size = known[last] ?? received.use({ $0[last] }) else { break }
-            return RegistryResponse("200 OK", length: size)
+            return .registry(200, length: size)
         case "POST": return Self.upload(size: 0)
         case "PATCH": return Self.upload(size: try await writeBlob(&request))
         case "PUT" where target.path.contains("manifests"):
             try await finish(manifest: request.json())
             // dockerd wants a digest here, and then computes its own.
-            return RegistryResponse("201 Created", "Docker-Content-Digest: \(image)")
+            return .registry(201, ("Docker-Content-Digest", "\(image)"))
         case "PUT":
             // The daemon verifies the digest.
             guard let digest = target.query.first(where: { $0.name == "digest" })?.value, ContentDigest(digest) != nil,
                 received.use({ $0.count }) < Self.mostBlobs
             else { break }
             received.use { $0[digest] = Int64(last) }
-            return RegistryResponse("201 Created")
+            return .registry(201)
         default: break
         }
-        return RegistryResponse("404 Not Found")
+        return .registry(404)
     }
 
     /// An upload is named by its size so far, which is all that has to be remembered of it.
-    private static func upload(size: Int) -> RegistryResponse {
-        RegistryResponse(
-            "202 Accepted", "Location: /v2/built/blobs/uploads/\(size)", "Docker-Upload-UUID: \(size)",
-            "Range: 0-\(max(size - 1, 0))")
+    private static func upload(size: Int) -> ResponseHead {
+        ResponseHead.registry(
+            202, ("Location", "/v2/built/blobs/uploads/\(size)"), ("Docker-Upload-UUID", "\(size)"),
+            ("Range", "0-\(max(size - 1, 0))"))
     }
 
     private func writeBlob(_ request: inout MessageReader) async throws -> Int {

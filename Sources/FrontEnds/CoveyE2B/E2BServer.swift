@@ -14,8 +14,9 @@ package struct E2BServer: HTTPFrontEnd {
     let keys: SandboxKeys
     let signedURLs: SignedURLs
     let domain: String?
+    let builds = TemplateBuilds()
 
-    /// - Parameter domain: For the host names of ports; nil is `localhost` with the listener's port.
+    /// - Parameter domain: For the host names of ports; nil is below `localhost`, with the listener's port.
     package init(api: any InProcessAPI, domain: String?) {
         keys = SandboxKeys(api: api)
         (signedURLs, self.domain) = (SignedURLs(keys: keys), domain)
@@ -27,6 +28,12 @@ package struct E2BServer: HTTPFrontEnd {
             return true
         }
         let target = try RequestTarget(exchange.head.path ?? "/")
+        if exchange.head.method == .put, target.path.starts(with: TemplateFiles.route) {
+            do { try await TemplateFiles(keys: keys, exchange: exchange).receive(target) } catch {
+                try await exchange.refuse(error, status: ControlCall.status(of: error))
+            }
+            return true
+        }
         let (id, first) = (exchange.header("E2b-Sandbox-Id"), target.path.first)
         if id != nil || target.path == ["files"] && target["path"] ?? target["signature"] != nil {
             let port = exchange.header("E2b-Sandbox-Port").flatMap { UInt16($0) } ?? Self.envdPort

@@ -5,8 +5,8 @@ internal import Crypto
 
 /// The ids and tokens of sandboxes. Each names an API token and is signed by it, so any node can check it.
 struct SandboxKeys: Sendable {
-    /// What a token opens: commands and files, or ports.
-    enum Scope: String { case envd, traffic }
+    /// What a token opens: commands and files, ports, or one upload for a template.
+    enum Scope: String { case envd, traffic, upload }
 
     let api: any InProcessAPI
 
@@ -42,6 +42,17 @@ struct SandboxKeys: Sendable {
             try await Self.areEqual(self.token(scope, for: id, key: key), token)
         else { throw Self.refusal }
         return key
+    }
+
+    /// Makes a refused token a failed login, which is audited and rate-limited.
+    func reportingFailure<T>(from peer: String, _ check: () async throws -> T) async throws -> T {
+        do { return try await check() } catch let refusal as CoveyError where refusal.code == .unauthenticated {
+            // A call without a credential is counted as one.
+            do { _ = try await CoveyClient(api, for: .remote(address: peer, token: nil)) } catch let error as CoveyError
+                where error.code == .unauthenticated
+            {}
+            throw refusal
+        }
     }
 
     /// Comparing digests tells nothing by its timing.

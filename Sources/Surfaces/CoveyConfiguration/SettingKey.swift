@@ -68,7 +68,7 @@ package enum SettingKey: String, CaseIterable, Sendable {
         switch self {
         case .apiReads: "calls per second that only read, for each remote subject"
         case .apiSessions: "calls per second that use something, such as exec, for each remote subject"
-        case .apiStreams: "calls that each remote subject may have open"
+        case .apiStreams: "calls of one method that each remote subject may have open"
         case .apiWrites: "calls per second that change something, for each remote subject"
         case .apiListen: "ADDRESS:PORT for remote users, over TLS; a node also serves them at its own address"
         case .apiNames: "comma-separated DNS names and addresses to add to the API's certificate"

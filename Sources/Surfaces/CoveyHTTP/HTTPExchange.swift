@@ -1,4 +1,5 @@
 package import CoveyAPI
+internal import CoveyModel
 internal import CoveySystem
 package import GRPCCore
 package import HTTPTypes
@@ -92,6 +93,20 @@ package final class HTTPExchange: Sendable {
             try await cancellation.cancelled
             throw CancellationError()
         }
+    }
+
+    /// Serves a request that can stay open for long. Errors: ``ErrorCode/exhausted`` if too many are.
+    package func asStream(_ body: () async throws -> Void) async throws {
+        try limits.freeStreams.use { free in
+            guard free > 0 else {
+                throw CoveyError(
+                    .exhausted, "this node has too many open HTTP streams", remedy: "end some, or use another node",
+                    retryable: true)
+            }
+            free -= 1
+        }
+        defer { limits.freeStreams.use { $0 += 1 } }
+        try await body()
     }
 
     /// Notes that the connection speaks another protocol from now on.

@@ -1,10 +1,12 @@
 package import CoveyModel
-internal import CoveySystem
+package import CoveySystem
+internal import Glibc
 package import NIOCore
 
 /// What one HTTP client may cost.
 package struct HTTPLimits: Sendable {
-    package static let connections = 512
+    /// They may take half of the process's file descriptors.
+    package static let connections = min(max(Int(getdtablesize()) / 2, 512), 4096)
     /// Bytes of the URL or one header, and of all together.
     static let (field, head) = (16 << 10, 32 << 10)
     package static let headers = 100
@@ -23,6 +25,8 @@ package struct HTTPLimits: Sendable {
     var idle = TimeAmount.seconds(60)
     /// If set, it counts the open connections, and an idle one is closed only to make room.
     var open: Guarded<Int>?
+    /// How many more requests may stay open. The other connections are kept for short calls.
+    package var freeStreams = Guarded(HTTPLimits.connections * 3 / 4)
     /// How long a client may leave a response unread.
     var unread = TimeAmount.minutes(5)
     /// Between the heartbeats of event streams and WebSockets.

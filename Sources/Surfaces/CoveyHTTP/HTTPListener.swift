@@ -10,8 +10,11 @@ internal import NIOHTTPTypes
 internal import NIOPosix
 package import NIOSSL
 
-/// Serves HTTP/1.1: in plain text on loopback, and with the API's certificate anywhere else.
+/// Serves HTTP/1.1: with the API's certificate, and on loopback also in plain text.
 package struct HTTPListener: Sendable {
+    /// The certificate covers the names below it. Clients refuse a wildcard directly below `localhost`.
+    package static let loopbackDomain = "covey.localhost"
+
     package let certificate: @Sendable () async throws -> NIOSSLContextConfigurationOverride
     package let limits: HTTPLimits
     package let respond: @Sendable (HTTPExchange) async throws -> Void
@@ -25,14 +28,17 @@ package struct HTTPListener: Sendable {
 
     /// Runs until it is cancelled.
     package func serve(at address: NodeAddress, onListening: @escaping @Sendable (UInt16) -> Void) async throws {
-        let connection = Connection(listener: self, isTLS: !address.isLoopback)
+        var connection = Connection(listener: self, isTLS: !address.isLoopback)
         let bind = BindAddress.hostname("\(address.ip)", port: Int(address.port))
         do {
-            guard connection.isTLS else { return try await run(connection, bind, onListening) }
             // The one configuration that needs no certificate yet.
             var tls = TLSConfiguration.makeClientConfiguration()
             (tls.minimumTLSVersion, tls.certificateVerification, tls.trustRoots) = (.tlsv13, .none, .certificates([]))
             tls.sslContextCallback = { _, promise in promise.completeWithTask { try await certificate() } }
+            if address.isLoopback {
+                connection.optionalTLS = try NIOSSLContext(configuration: tls)
+                return try await run(connection, bind, onListening)
+            }
             try await run(TLSChannel(connection, tlsConfiguration: tls), bind, onListening)
         } catch {
             try Task.checkCancellation()
@@ -95,6 +101,7 @@ package struct HTTPListener: Sendable {
 private struct Connection: ServerChildChannel {
     let listener: HTTPListener
     let isTLS: Bool
+    var optionalTLS: NIOSSLContext?
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<HTTP1Channel.Value> {
         let limits = listener.limits
@@ -110,7 +117,9 @@ private struct Connection: ServerChildChannel {
             isTCP
             ? channel.setOption(timeout, value: .init(limits.unread.nanoseconds / 1_000_000))
             : channel.eventLoop.makeSucceededVoidFuture()
-        return prepared.flatMap {
+        return prepared.flatMapThrowing {
+            if let optionalTLS { try channel.pipeline.syncOperations.addHandler(TLSDetector(optionalTLS)) }
+        }.flatMap {
             HTTP1Channel(responder: { _, _, _ in }, configuration: configuration).setup(
                 channel: channel, logger: logger)
         }

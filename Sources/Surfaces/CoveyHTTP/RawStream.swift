@@ -12,21 +12,18 @@ package final class RawStream: @unchecked Sendable {
     private static let lingering = TimeAmount.seconds(5)
 
     private let exchange: HTTPExchange
-    private let head: String
+    private let head: ResponseHead
     private let inbox: AsyncStream<ByteBuffer>.Continuation
     private var input: AsyncStream<ByteBuffer>.Iterator
     private let opened = Mutex<EventLoopFuture<NIOLoopBound<ChannelHandlerContext>>?>(nil)
 
     /// Until ``open()``, the request can still be refused with an HTTP status.
     package convenience init(_ exchange: HTTPExchange, protocol name: String, type: String) {
-        let status =
-            exchange.headers[.upgrade] == nil
-            ? "200 OK" : "101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: \(name)"
-        self.init(exchange, head: "HTTP/1.1 \(status)\r\nContent-Type: \(type)\r\n\r\n")
+        let upgrade = exchange.headers[.upgrade] == nil ? [] : [("Connection", "Upgrade"), ("Upgrade", name)]
+        self.init(exchange, head: ResponseHead(upgrade.isEmpty ? 200 : 101, upgrade + [("Content-Type", type)]))
     }
 
-    /// - Parameter head: The response, up to and including its empty line.
-    package init(_ exchange: HTTPExchange, head: String) {
+    package init(_ exchange: HTTPExchange, head: ResponseHead) {
         let (stream, inbox) = AsyncStream<ByteBuffer>.makeStream()
         (self.exchange, self.inbox, input) = (exchange, inbox, stream.makeAsyncIterator())
         self.head = head
@@ -46,7 +43,7 @@ package final class RawStream: @unchecked Sendable {
         }
         guard isFirst else { return }
         exchange.detach()
-        try await write(Array(head.utf8))
+        try await write(head.encoded())
         for _ in 0..<500 {
             guard try await channel.eventLoop.submit({ try channel.hasUnreadOutput() }).get() else { return }
             // No event says that a peer has read.

@@ -202,7 +202,8 @@ package final class APIServer: Sendable {
         let remote = context.settings.remote
         let addresses = [remote.listen, remote.http, context.cluster?.identity?.address].compactMap { $0?.ip }
         return APICertificate(
-            context.repositories.access, cache: context.access, names: Set(addresses).map { "\($0)" } + remote.names)
+            context.repositories.access, cache: context.access,
+            names: Set(addresses).map { "\($0)" } + remote.names + ["*.\(HTTPListener.loopbackDomain)"])
     }
 
     private static func serve(_ server: GRPCServer<HTTP2ServerTransport.Posix>, at address: NodeAddress) async throws {

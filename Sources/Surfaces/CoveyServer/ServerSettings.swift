@@ -28,6 +28,8 @@ package struct ServerSettings: Sendable {
     package var remote = RemoteAccess()
     /// Makes the front end that shares the HTTP listener.
     package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
+    /// A file of the web console by its path; nil if there is none.
+    package var consoleFile: @Sendable (String) -> String? = { _ in nil }
     /// The largest request.
     package var largestMessage: ByteCount
 

@@ -2,8 +2,12 @@
 
 import contextlib
 import http.client
+import os
 import re
 import socket
+import subprocess
+import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import e2b
@@ -17,6 +21,9 @@ class Echo(BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(101 if self.headers["Upgrade"] else 418)
         self.send_header("Content-Type", "text/html")
+        if self.headers["Upgrade"]:
+            self.send_header("Connection", "Upgrade")
+            self.send_header("Upgrade", "websocket")
         self.end_headers()
         self.wfile.write(f"{self.path} {self.headers['E2B-Traffic-Access-Token']} ".encode())
         self.wfile.write(self.rfile.read(4 if self.headers["Upgrade"] else int(self.headers["Content-Length"] or 0)))
@@ -83,6 +90,21 @@ class Guards(Case):
             connection.sendall(b"ping")
             self.assertTrue(reader.read().endswith(b"\r\n\r\n/s None ping"))
 
+    def test_the_default_url_of_a_port_works_from_a_program(self):
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        environment = os.environ | variables("--ca-bundle", f"{directory}/ca.pem")
+        program = "import httpx, sys; print(httpx.get(sys.argv[1], timeout=120).text, end='')"
+        for client in ([sys.executable, "-c", program], ["curl", "-sS"]):
+            for scheme in ("http", "https"):
+                url = f"{scheme}://{self.box.get_host(8000)}/page"
+                self.assertEqual(subprocess.check_output([*client, url], env=environment, timeout=180), b"/page None ")
+
+    def test_a_command_keeps_its_path_and_runs_on_after_a_disconnect(self):
+        run = self.box.commands.run
+        self.assertRegex(run("echo $PATH", envs={"PATH": "/opt/x:/usr/bin"}).stdout, "/opt/x:/usr/bin$")
+        run("head -c 30M /dev/zero; touch /tmp/written", background=True, timeout=0).disconnect()
+        eventually(lambda: self.box.files.exists("/tmp/written"))
+
     def test_a_private_sandbox_from_a_pool_sleeps_and_wakes(self):
         self.addCleanup(Sandbox.delete_snapshot, self.box.create_snapshot("warm").snapshot_id)
         covey("pool", "create", "base", "--from", "warm", "--size", "1")
@@ -102,6 +124,7 @@ class Guards(Case):
         self.assertEqual(request("/", host | {"E2B-Traffic-Access-Token": box.traffic_access_token})[1], b"/ None ")
         box.pause(keep_memory=False)
         self.assertFalse(box.is_running())
+        self.refused(e2b.SandboxException, "connect to it first", box.fork)
         self.assertEqual(box.connect().commands.list(), [])
 
         box.files.write("new/file", "yes")

@@ -1,6 +1,8 @@
 """The code interpreter's methods on a Jupyter kernel, sync and async."""
 
 import base64
+import io
+import zipfile
 
 import e2b
 import e2b_code_interpreter as sdk
@@ -61,3 +63,36 @@ class Sync(Case):
 
 class Async(Sync):
     api = Blocking(sdk.AsyncSandbox)
+
+
+def wheel():
+    archive = io.BytesIO()
+    with zipfile.ZipFile(archive, "w") as files:
+        files.writestr("tiny.py", "def main(): print('tiny')")
+        files.writestr("tiny-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: tiny\nVersion: 1\n")
+        files.writestr("tiny-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        files.writestr("tiny-1.dist-info/entry_points.txt", "[console_scripts]\ntiny = tiny:main\n")
+        files.writestr("tiny-1.dist-info/RECORD", "")
+    return archive.getvalue()
+
+
+class WarmKernel(Case):
+    def test_variables_packages_and_a_cell_that_ignores_its_interrupt(self):
+        source = self.keep(sdk.Sandbox.create(timeout=1800, request_timeout=300))
+        source.run_code("import os")
+        self.addCleanup(sdk.Sandbox.delete_snapshot, source.create_snapshot("warm").snapshot_id)
+        box = self.keep(sdk.Sandbox.create("warm", timeout=1800, envs={"JOB": "abc"}))
+        identity = "import os; os.environ['JOB'] + os.environ['E2B_SANDBOX_ID']"
+        self.assertEqual(box.run_code(identity).text, "abc" + box.sandbox_id)
+        box.run_code("os.environ['JOB'] = 'own'")
+        self.assertEqual(box.run_code(identity).text, "own" + box.sandbox_id)
+
+        box.files.write("tiny-1-py3-none-any.whl", wheel())
+        box.run_code("!pip install --no-index ./tiny-1-py3-none-any.whl")
+        self.assertEqual("".join(box.run_code("import tiny; tiny.main()\n!tiny").logs.stdout).split(), ["tiny"] * 2)
+
+        stubborn = "import time\nwhile True:\n    try: time.sleep(60)\n    except: pass"
+        self.refused(e2b.TimeoutException, "", box.run_code, stubborn, timeout=8)
+        after = box.run_code(identity)
+        self.assertEqual(after.text, "abc" + box.sandbox_id)
+        self.assertIn("restarted", after.logs.stderr[0])

@@ -114,7 +114,7 @@ enum DockerClients {
         }
     }
 
-    private static func fixtures() async throws -> String {
+    static func fixtures() async throws -> String {
         try await RunCache.persistent("docker-fixtures", recipe: readText("\(scripts)/fixtures.sh")) {
             try await SoftwareScope.build(["\(scripts)/fixtures.sh", $0])
         }

@@ -20,6 +20,32 @@ struct LongSandboxTests {
     @Test("the code interpreter has state and charts")
     func interpreter() async throws { try await SandboxClients.run(["interpreter"], images: [.dev, .jupyter]) }
 
+    @Test("templates are built, cached and tagged through the SDK")
+    func templates() async throws {
+        try await SandboxClients.run(["templates"], images: [], variables: ["FIXTURES=\(DockerClients.fixtures())"])
+    }
+
+    @Test("256 open commands block no control call")
+    func streams() async throws { try await SandboxClients.run(["streams"], images: [.dev]) }
+
+    @Test("a new daemon that repeats a pause does not wait for the stopped guest")
+    func killedWhilePausing() async throws {
+        try await TestHost.with(kernel: true, networking: false, templates: false) { host in
+            try await host.succeed("run", "-d", "--name", "a", "-m", "512M", "busybox", "sleep", "900")
+            for delay in [150, 300, 450] {
+                async let suspend = host.run("vm", "suspend", "a")
+                try await Task.sleep(for: .milliseconds(delay))
+                try await host.killDaemon()
+                try await host.start()
+                _ = try await suspend
+                _ = try await host.run("vm", "suspend", "a")
+                try await host.succeed("vm", "resume", "a")
+                try await host.succeed("exec", "a", "true")
+                #expect(try !readText(host.log).contains("did not finish"))
+            }
+        }
+    }
+
     @Test("300 sandboxes leave nothing behind")
     func churn() async throws { try await SandboxClients.run(["churn"], images: [.dev]) }
 
@@ -48,14 +74,15 @@ enum SandboxClients {
     }
 
     /// The daemon has no route out.
-    static func run(_ modules: [String], images: [BuiltInImage]) async throws {
+    static func run(_ modules: [String], images: [BuiltInImage], variables: [String] = []) async throws {
         let root = try await root(with: images)
         try await TestNetwork.with { network in
             try await TestHost.with(in: network, start: false) { host in
                 try await host.start(copying: root)
-                let environment = [
-                    "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
-                ]
+                let environment =
+                    variables + [
+                        "COVEY_HOST=\(host.socket)", "HOME=\(host.folder)", "COVEY_TEST_REQUESTS=\(host.folder)",
+                    ]
                 try await untilFirst {
                     let outcome = try await runProgram(
                         "env", network.enterHost + command(modules, host.programs, environment), limit: .seconds(1500))

@@ -107,6 +107,7 @@ struct TestCluster: Sendable {
             socket: "\(folder)/\(name).sock", node: id,
             version: DaemonVersion(version: "1.2.3", commit: nil, instance: "0badcafe", root: folder),
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), catalogs: ["acme"])
+        settings.consoleFile = { $0 == "index.html" ? "<title>" : nil }
         settings.remote.limits = limits
         settings.remote.http = http.map { _ in NodeAddress(ip: loopback, port: 0) }
         let (logger, member) = (Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, Member(identity))

@@ -1,7 +1,9 @@
 import CoveyAPI
 import CoveyClient
+import CoveyHTTP
 import CoveyModel
 import CoveyRepositories
+import CoveySystem
 import FoundationEssentials
 import NIOCore
 import Synchronization
@@ -150,7 +152,7 @@ struct HTTPCallTests {
         }
     }
 
-    @Test("logs are text or events, and a client that leaves frees its stream")
+    @Test("logs are text or events, streams do not keep other calls out, and a client that leaves frees its stream")
     func logs() async throws {
         var limits = TestCluster.generous
         limits.streams = 1
@@ -160,9 +162,26 @@ struct HTTPCallTests {
             #expect(
                 events.replacing(":\n\n", with: "")
                     == "data: {\"stream\":\"console\",\"text\":\"console\\n\"}\n\nevent: end\ndata: {}\n\n")
-            let second = try await http.open("/v1/vms/web/logs?follow") { _, _ in try await http("GET", "/v1/version") }
+            let second = try await http.open("/v1/vms/web/logs?follow") { _, _ in
+                let version = try await http("GET", "/v1/version")
+                #expect(version.status == 200)
+                return try await http("GET", "/v1/vms/web/logs")
+            }
             #expect(second.status == 429)
-            try await until { try await http("GET", "/v1/version").status == 200 }
+            try await until { try await http("GET", "/v1/vms/web/logs").status == 200 }
+        }
+    }
+
+    @Test("a node that has no room for more streams still answers other calls")
+    func fullOfStreams() async throws {
+        let limits = HTTPLimits()
+        limits.freeStreams.use { $0 = 1 }
+        try await TestCluster.withHTTP(http: limits) { _, http in
+            let statuses = try await http.open("/v1/vms/web/logs?follow") { _, _ in
+                try await [http("GET", "/v1/vms/web/logs").status, http("GET", "/v1/vms/web").status]
+            }
+            #expect(statuses == [429, 200])
+            try await until { try await http("GET", "/v1/vms/web/logs").status == 200 }
         }
     }
 

@@ -166,6 +166,9 @@ struct DebianImage {
     private func prepareForDevelopment(_ tree: RootTree) throws {
         try tree.write(
             "etc/sudoers.d/covey", "Defaults !fqdn\n\(BuiltInImage.user) ALL=(ALL:ALL) NOPASSWD: ALL\n", mode: 0o440)
+        // Debian's profile replaces PATH, and a sandbox's commands run in a login shell.
+        try tree.write("etc/profile", "covey_path=${E2B_SANDBOX:+$PATH}\n" + readText("\(tree.folder)/etc/profile"))
+        try tree.write("etc/profile.d/00-covey-path.sh", "PATH=${covey_path:-$PATH}\nunset covey_path\n")
         // The VM is the isolated environment, so pip needs no other.
         try tree.write("etc/pip.conf", "[global]\nbreak-system-packages = true\n")
     }

@@ -12,8 +12,8 @@ struct ControlCall: Sendable {
     let target: RequestTarget
     let client: CoveyClient
     let body: Fields
-    private let server: E2BServer
-    private let key: String
+    let server: E2BServer
+    let key: String
 
     init(_ server: E2BServer, _ exchange: HTTPExchange, _ target: RequestTarget) async throws {
         let token = try? APITokenText(e2bKey: exchange.header("X-API-Key") ?? "")
@@ -42,7 +42,8 @@ struct ControlCall: Sendable {
     }
 
     func respond() async throws {
-        var path = Array(target.path.drop { $0 == "v2" })
+        var path = Array(target.path.drop { ["v2", "v3"].contains($0) })
+        if path.first == "templates" { return try await TemplateRoutes(call: self).respond(to: path) }
         let id = path.count > 1 ? path[1] : ""
         if path.count > 1 { path[1] = "*" }
         switch "\(exchange.head.method) /\(path.joined(separator: "/"))" {
@@ -65,7 +66,6 @@ struct ControlCall: Sendable {
             try body.allow()
         case "POST /sandboxes/*/snapshots": try await SnapshotRoutes(call: self).create(of: sandbox(id))
         case "GET /snapshots": try await SnapshotRoutes(call: self).list()
-        case "DELETE /templates/*": try await client.operations.complete(client.snapshots.delete(id))
         case let route: throw CoveyError.refusing(route, "docs/HOWTO-sandboxes.md lists the alternatives")
         }
         if !exchange.hasBegun { try await exchange.reply(.noContent, nil) }
@@ -89,7 +89,7 @@ struct ControlCall: Sendable {
         let token = try await server.keys.token(.envd, for: sandbox.id, key: key)
         let traffic = try await server.keys.token(.traffic, for: sandbox.id, key: key)
         server.signedURLs.remember(token, of: sandbox.id)
-        let domain = server.domain ?? "localhost:\(exchange.channel.localAddress?.port ?? 0)"
+        let domain = server.domain ?? "\(HTTPListener.loopbackDomain):\(exchange.channel.localAddress?.port ?? 0)"
         return sandbox.summary.with(["envdAccessToken": token, "trafficAccessToken": traffic, "domain": domain])
     }
 
@@ -119,6 +119,10 @@ struct ControlCall: Sendable {
 
     private func fork(_ sandbox: Sandbox) async throws {
         try body.allow("count", "timeout")
+        guard sandbox.isRunning else {
+            throw CoveyError(
+                .conflict, "sandbox \(sandbox.id) is paused", remedy: "connect to it first", retryable: false)
+        }
         let count = try body.number("count") ?? 1
         guard (1...100).contains(count) else { throw CoveyError(.invalid, "count must be 1 to 100") }
         var results: [JSONValue] = []

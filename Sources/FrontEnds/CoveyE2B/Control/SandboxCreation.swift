@@ -4,10 +4,8 @@ internal import CoveyModel
 internal import CoveySystem
 internal import FoundationEssentials
 
-/// Creates a sandbox from a template, which is the pool, snapshot or image of that name.
+/// Creates a sandbox from a template.
 struct SandboxCreation {
-    private static let builtIn: [String: BuiltInImage] = ["base": .dev, "code-interpreter-v1": .jupyter]
-
     private let client: CoveyClient
     private let body: Fields
     private let options: SandboxOptions
@@ -35,27 +33,65 @@ struct SandboxCreation {
     }
 
     private func request() async throws -> Mutation<VirtualMachine> {
-        let name = options.template
-        let fixed = "omit it: a pool or snapshot has the size of the VM that it was made from"
-        if try await readable({ try await client.pools.get(name) }) != nil {
-            try body.refuse("cpuCount", "memoryMB", because: fixed)
+        switch try await TemplateSource(options.template, client) {
+        case .pool(let name):
+            try refuseSizes()
             return try await client.pools.take(from: name, as: id, claim, requestID: id)
+        case .snapshot(let snapshot): return try await restore(snapshot)
+        case .built(let template) where template.settings.hasSnapshot:
+            guard let snapshot = try await ifFound({ try await client.snapshots.get(template.snapshot) }) else {
+                throw CoveyError(
+                    .notFound, "the snapshot of template \(options.template) has been deleted", remedy: "build it again"
+                )
+            }
+            return try await restore(snapshot)
+        case .built(var template):
+            try template.settings.resize(as: body)
+            return try await boot(template.request)
+        case .builtIn(let image):
+            try await wait(for: image)
+            return try await boot(image: image.rawValue, memory: image == .jupyter ? .gibibytes(1) : nil)
+        case .image(let name):
+            do { return try await boot(image: name, memory: nil) } catch var error as CoveyError
+                where error.code == .notFound && error.resource?.kind == "image"
+            {
+                error.remedy = "build a template of this name and tag, or pull the image with covey image pull"
+                throw error
+            }
         }
-        if let snapshot = try await readable({ try await client.snapshots.get(name) }) {
-            try body.refuse("cpuCount", "memoryMB", because: fixed)
-            try snapshot.requireNoVolumes(for: "a sandbox")
-            return try await client.snapshots.restore(
-                name, as: id, cold: snapshot.metadata.labels[SnapshotRoutes.coldLabel] != nil, claim, requestID: id)
-        }
-        let builtIn = Self.builtIn[name] ?? BuiltInImage(rawValue: name)
-        if let builtIn { try await wait(for: builtIn) }
-        var vm = MachineRequest(image: builtIn?.rawValue ?? name)
-        (vm.name, vm.labels, vm.annotations, vm.environment) = (id, claim.labels, claim.annotations, claim.environment)
-        (vm.ttl, vm.onExpiry, vm.egress) = (claim.ttl, claim.onExpiry, claim.egress)
-        vm.cpus = try body.positive("cpuCount").map { Int($0) }
-        vm.memory = .mebibytes(min(try body.positive("memoryMB") ?? (builtIn == .jupyter ? 1024 : 512), 1 << 30))
-        (vm.runtimeOptions.noCommand, vm.runtimeOptions.isolated) = (true, claim.isolated)
-        vm.imageHealth = .removal
+    }
+
+    private func refuseSizes() throws {
+        try body.refuse(
+            "cpuCount", "memoryMB",
+            because:
+                "omit it: a pool, a snapshot or a template with a start command has the size of the VM that it was made from"
+        )
+    }
+
+    private func restore(_ snapshot: Snapshot) async throws -> Mutation<VirtualMachine> {
+        try refuseSizes()
+        try snapshot.requireNoVolumes(for: "a sandbox")
+        return try await client.snapshots.restore(
+            snapshot.metadata.name, as: id, cold: snapshot.metadata.labels[SnapshotRoutes.coldLabel] != nil, claim,
+            requestID: id)
+    }
+
+    private func boot(image: String, memory: ByteCount?) async throws -> Mutation<VirtualMachine> {
+        var settings = TemplateSettings(memory: memory)
+        try settings.resize(as: body)
+        return try await boot(settings.request(image: image))
+    }
+
+    private func boot(_ request: MachineRequest) async throws -> Mutation<VirtualMachine> {
+        var vm = request
+        vm.name = id
+        vm.labels = claim.labels
+        vm.annotations = claim.annotations
+        vm.environment = claim.environment
+        vm.ttl = claim.ttl
+        vm.onExpiry = claim.onExpiry
+        vm.egress = claim.egress
         return try await client.machines.create(vm, requestID: id)
     }
 
@@ -73,9 +109,4 @@ struct SandboxCreation {
         }
     }
 
-    private func readable<T>(_ get: () async throws -> T) async throws -> T? {
-        do { return try await get() } catch let error as CoveyError
-            where [.notFound, .denied, .invalid].contains(error.code)
-        { return nil }
-    }
 }

@@ -22,7 +22,7 @@ struct SnapshotRoutes {
 
     func list() async throws {
         let found = try await call.client.snapshots.list().filter {
-            $0.status.state == .ready && !$0.spec.deleting
+            $0.status.state == .ready && !$0.spec.deleting && $0.metadata.labels[TemplateSettings.label] == nil
                 && [nil, $0.spec.machine.name].contains(call.target["sandboxID"])
                 && [nil, $0.metadata.name].contains(call.target["name"])
         }

@@ -11,7 +11,7 @@ final class ConnectCall: Sendable {
 
     let method: String
     private let exchange: HTTPExchange
-    private let isStream: Bool
+    let isStream: Bool
     private let buffer = Guarded([UInt8]())
 
     init?(_ exchange: HTTPExchange) {

@@ -1,4 +1,4 @@
-internal import CResources
+internal import CSandboxPrograms
 internal import CoveyClient
 internal import CoveyHTTP
 internal import CoveyModel
@@ -15,7 +15,10 @@ struct Interpreter: Sendable {
     let exchange: HTTPExchange
 
     func respond() async throws {
-        let body = try await exchange.content.json()
+        // A server from a snapshot or a fork has the environment of another sandbox.
+        let environment = sandbox.machine.spec.environment.merging(sandbox.variables) { $1 }
+        let request = try await JSONValue.object(Fields(json: exchange.content.json()).members)
+        let body = Array(try request.with(["sandbox_env": environment]).encoded().utf8)
         do { return try await relay(body) } catch let error as CoveyError
             where error.resource?.kind == "endpoint"
         { try await start() }
@@ -25,11 +28,12 @@ struct Interpreter: Sendable {
     /// This may be the console's origin, so none of the guest's headers is passed on.
     private func relay(_ body: [UInt8]) async throws {
         try await sandbox.client.streams.withConnection(sandbox.vm, .port(E2BServer.interpreterPort)) { connection in
-            let head =
-                "\(exchange.head.method) \(exchange.head.path ?? "/") HTTP/1.1\r\nContent-Length: \(body.count)\r\n\r\n"
-            try await connection.write(Array(head.utf8) + body)
+            let request = try await OutgoingRequest(
+                exchange.head.method.rawValue, exchange.head.path ?? "/",
+                headers: [("Content-Length", "\(body.count)")], to: connection.write)
+            try await request.send(body)
             var response = try await withDeadline(.seconds(600), "waiting for the interpreter") {
-                try await MessageReader(connection.read)
+                try await request.response(from: connection.read)
             }
             try await exchange.begin(
                 .init(code: [200, 400, 404].contains(response.status) ? response.status : 500), type: Self.type)

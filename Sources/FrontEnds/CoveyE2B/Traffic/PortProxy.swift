@@ -20,22 +20,20 @@ struct PortProxy: Sendable {
 
     func respond() async throws {
         try await sandbox.client.streams.withConnection(sandbox.vm, .port(port)) { connection in
-            try await connection.write(Array(head.utf8))
+            let request = try await OutgoingRequest(
+                exchange.head.method.rawValue, exchange.head.path ?? "/", headers: requestHeaders, to: connection.write)
             // A server may answer before it has read the body.
             try await untilFirst {
-                try await relayResponse(connection)
+                try await relayResponse(to: request, connection)
             } or: {
-                let isChunked = exchange.content.length == nil
-                while let part = try await exchange.content.next().map({ Array(buffer: $0) }) {
-                    if !part.isEmpty { try await connection.write(isChunked ? MessageReader.chunk(part) : part) }
-                }
-                if isChunked { try await connection.write(MessageReader.chunk([])) }
+                while let part = try await exchange.content.next() { try await request.send(Array(buffer: part)) }
+                try await request.finish()
                 try await waitForCancellation()
             }
         }
     }
 
-    private var head: String {
+    private var requestHeaders: [(String, String)] {
         let host = exchange.head.authority ?? ""
         var fields = [
             ("Host", sandbox.options.hostMask?.replacing("${PORT}", with: "\(port)") ?? host),
@@ -50,14 +48,14 @@ struct PortProxy: Sendable {
         } else if let length = exchange.headers[.contentLength] {
             fields.append(("Content-Length", length))
         }
-        return "\(exchange.head.method) \(exchange.head.path ?? "/") HTTP/1.1\r\n" + Self.text(fields)
+        return fields
     }
 
-    private func relayResponse(_ connection: GuestConnection) async throws {
+    private func relayResponse(to request: OutgoingRequest, _ connection: GuestConnection) async throws {
         var response: MessageReader
         do {
             response = try await withDeadline(.seconds(3600), "waiting for port \(port)") {
-                try await MessageReader(connection.read)
+                try await request.response(from: connection.read)
             }
         } catch let error as CoveyError where error.code == .unavailable {
             // Clients look for "port is not open".
@@ -75,15 +73,14 @@ struct PortProxy: Sendable {
         }
         headers[.contentLength] = response.length.map { "\($0)" }
         try await exchange.begin(.init(code: response.status), type: nil, headers: headers)
-        while exchange.head.method != .head, ![204, 304].contains(response.status), let part = try await response.next()
-        { try await exchange.stream(part, type: "") }
+        while let part = try await response.next() { try await exchange.stream(part, type: "") }
         try await exchange.endStream()
     }
 
     private func tunnel(_ response: MessageReader, _ headers: HTTPFields, _ connection: GuestConnection) async throws {
         let fields =
             [("Connection", "Upgrade"), ("Upgrade", "websocket")] + headers.map { ($0.name.rawName, $0.value) }
-        let stream = RawStream(exchange, head: "HTTP/1.1 101 Switching Protocols\r\n" + Self.text(fields))
+        let stream = RawStream(exchange, head: ResponseHead(101, fields))
         defer { stream.close() }
         try await stream.open()
         try await untilFirst {
@@ -94,7 +91,4 @@ struct PortProxy: Sendable {
         }
     }
 
-    private static func text(_ fields: [(String, String)]) -> String {
-        fields.map { "\($0): \($1)\r\n" }.joined() + "\r\n"
-    }
 }

@@ -19,8 +19,14 @@ struct SandboxTraffic: Sendable {
             guard hasOwnOrigin || [E2BServer.envdPort, E2BServer.interpreterPort].contains(port) else {
                 throw CoveyError.refusing("ports by header", "send the name from get_host() as the Host")
             }
-            let sandbox = try await awake(admitOrReport(named, port: port))
-            do { try await exchange.whileConnected { try await route(to: sandbox, port: port, rpc) } } catch let error
+            let sandbox = try await awake(
+                server.keys.reportingFailure(from: exchange.peer) { try await admit(named, port: port) })
+            do {
+                try await exchange.whileConnected {
+                    guard rpc?.isStream != false else { return try await route(to: sandbox, port: port, rpc) }
+                    try await exchange.asStream { try await route(to: sandbox, port: port, rpc) }
+                }
+            } catch let error
                 as CoveyError
             {
                 if try await Sandbox.find(sandbox.id, sandbox.client)?.isRunning == true { throw error }
@@ -34,20 +40,6 @@ struct SandboxTraffic: Sendable {
             try await exchange.refuse(
                 error,
                 status: known.code == .exhausted && !known.retryable ? .init(code: 507) : ControlCall.status(of: error))
-        }
-    }
-
-    private func admitOrReport(_ named: String?, port: UInt16) async throws -> Sandbox {
-        do { return try await admit(named, port: port) } catch let refusal as CoveyError
-            where refusal.code == .unauthenticated
-        {
-            // A call without a credential makes this a failed login, which is audited and rate-limited.
-            do {
-                _ = try await CoveyClient(server.keys.api, for: .remote(address: exchange.peer, token: nil))
-            } catch let error as CoveyError
-                where error.code == .unauthenticated
-            {}
-            throw refusal
         }
     }
 

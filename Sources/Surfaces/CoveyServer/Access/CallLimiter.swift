@@ -17,7 +17,7 @@ final class CallLimiter: Sendable {
     private struct State {
         var local: RateLimit
         var buckets = TokenBuckets()
-        var open: [String: Int] = [:]
+        var open: [[String]: Int] = [:]
     }
 
     /// How long a call that streams its input waits for its turn. A client cannot repeat it without losing input.
@@ -37,12 +37,16 @@ final class CallLimiter: Sendable {
     /// Changes the limit of the local socket's users.
     func change(_ limit: RateLimit) { state.withLock { $0.local = limit } }
 
-    /// Admits a call. Errors: ``Throttled``.
-    func admit(_ caller: Caller, _ kind: MethodRule.Class, streamsInput: Bool) async throws -> Ticket? {
+    /// Admits a call. Open calls are counted for each method, so that no kind of stream keeps others out.
+    ///
+    /// Errors: ``Throttled``.
+    func admit(_ caller: Caller, _ kind: MethodRule.Class, method: String = "", streamsInput: Bool) async throws
+        -> Ticket?
+    {
         // The subjects of a tenant share a second limit, or more tokens would buy more calls.
         let tenant = caller.rights.flatMap { $0.permissions.isEmpty || $0.permissions[nil] != nil ? nil : "\($0.home)" }
         let shares = [("\(caller)", 1)] + (tenant.map { [("tenant \($0)", 2)] } ?? [])
-        let ticket = caller.rights == nil ? nil : try open(shares, streamsInput)
+        let ticket = caller.rights == nil ? nil : try open(shares, method, streamsInput)
         let rate = kind == .reads ? remote.reads : kind == .writes ? remote.writes : remote.sessions
         let wait = try state.withLock { state throws(Throttled) in
             let (now, isLocal) = (now(), caller.rights == nil)
@@ -84,19 +88,24 @@ final class CallLimiter: Sendable {
         throw Throttled(error: error, delay: .seconds(1))
     }
 
-    private func open(_ shares: [(name: String, factor: Int)], _ streamsInput: Bool) throws(Throttled) -> Ticket {
+    private func open(_ shares: [(name: String, factor: Int)], _ method: String, _ streamsInput: Bool) throws(Throttled)
+        -> Ticket
+    {
         try state.withLock { state throws(Throttled) in
-            for (name, factor) in shares where state.open[name, default: 0] >= remote.streams * factor {
+            for (name, factor) in shares where state.open[[name, method], default: 0] >= remote.streams * factor {
                 let error = CoveyError(
-                    .exhausted, "\(name) has \(remote.streams * factor) calls open on this node, which is the limit",
+                    .exhausted,
+                    "\(name) has \(remote.streams * factor) such calls open on this node, which is the limit",
                     remedy: "end some, or raise api.limits.streams in the daemon's configuration", retryable: true)
                 throw Throttled(error: error, delay: streamsInput ? nil : .seconds(1))
             }
-            for (name, _) in shares { state.open[name, default: 0] += 1 }
+            for (name, _) in shares { state.open[[name, method], default: 0] += 1 }
         }
         return Ticket { [self] in
             state.withLock { state in
-                for (name, _) in shares { state.open[name] = state.open[name].flatMap { $0 > 1 ? $0 - 1 : nil } }
+                for (name, _) in shares {
+                    state.open[[name, method]] = state.open[[name, method]].flatMap { $0 > 1 ? $0 - 1 : nil }
+                }
             }
         }
     }

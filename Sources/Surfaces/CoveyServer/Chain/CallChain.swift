@@ -68,7 +68,8 @@ package struct CallChain: ServerInterceptor {
             // A forwarded call has been counted by the node that took it.
             let streamsInput = type != .unary && type != .serverStreaming
             let ticket =
-                caller.node == nil ? try await limiter.admit(caller, rule.class, streamsInput: streamsInput) : nil
+                caller.node == nil
+                ? try await limiter.admit(caller, rule.class, method: method, streamsInput: streamsInput) : nil
             if shutdown.isRaised { throw CallChain.stopping }
             try rule.admit(caller)
             try await diskGate?.admit(rule)

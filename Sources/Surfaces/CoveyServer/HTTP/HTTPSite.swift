@@ -11,6 +11,7 @@ struct HTTPSite: Sendable {
     private let origins: OriginCheck
     private let sessions: ConsoleSessions
     private let monitoring: MonitoringRoutes?
+    private let pages: ConsolePages
     private let document: OpenAPIDocument
 
     init(_ context: ServiceContext, transport: DirectTransport, monitoring: MonitoringRoutes?) throws {
@@ -20,6 +21,7 @@ struct HTTPSite: Sendable {
         origins = OriginCheck(names: context.settings.remote.names)
         sessions = ConsoleSessions(
             context: context, transport: transport, request: try types.message("CreateSessionRequest"))
+        pages = ConsolePages(file: context.settings.consoleFile)
         document = OpenAPIDocument(endpoints, version: context.settings.version.version)
     }
 
@@ -35,7 +37,7 @@ struct HTTPSite: Sendable {
         try origins.check(exchange)
         guard target.path.first == "v1" else {
             try Self.require([.get, .head], of: exchange)
-            guard target.path == ["openapi.json"] else { return try await ConsolePages.send(target.path, exchange) }
+            guard target.path == ["openapi.json"] else { return try await pages.send(target.path, exchange) }
             return try await exchange.send(.ok, document.json, type: "application/json")
         }
         if target.path == ["v1", "session"] {

@@ -34,8 +34,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
         switch source {
         case .builtIn: name = request.hasName ? request.name : "busybox"
         case .debian(let suite, let options):
-            // The caller chooses nothing that runs on the host for a built-in image.
-            if BuiltInImage(rawValue: request.name)?.source != source {
+            if !source.isPreset(named: request.name) {
                 try Caller.acting.require(
                     Permission(.hostBuild, .use), in: try Tenant(named: request.tenant), for: "building Debian",
                     remedy: "pull an image")

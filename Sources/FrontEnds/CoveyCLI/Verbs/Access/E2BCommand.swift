@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import CoveyClient
 internal import CoveyModel
+internal import CoveySystem
 
 struct E2BCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -29,20 +30,38 @@ struct E2BEnvCommand: ClientVerb {
     @Flag(help: "Do not build the image dev, or import a missing kernel.")
     var noBuild = false
 
+    @Option(help: "Write the trusted CAs and Covey's to this file, and point HTTPS clients at it.", completion: .file())
+    var caBundle: String?
+
     func perform(with client: CoveyClient) async throws {
         let lifetime = ttl?.duration ?? .seconds(30 * 86400)
         let url = try await client.access.listenerURL(for: lifetime)
         let key = try await token(client, lifetime).e2bKey
-        if !noBuild {
+        // Each open command takes a connection. At the SDK's own limit of 200, its control calls would wait too.
+        var variables = [
+            "E2B_API_URL": url, "E2B_SANDBOX_URL": url, "E2B_API_KEY": key, "E2B_MAX_CONNECTIONS": "65536",
+        ]
+        if let caBundle {
+            let authority = try await client.access.authority().certificate
+            let path = try await BlockingPool().run { @Sendable in try CABundle.write(adding: authority, to: caBundle) }
+            for name in CABundle.variables { variables[name] = path }
+        } else if url.hasPrefix("https:") {
+            Standard.error("note: the SDK must trust Covey's CA; add --ca-bundle FILE\n")
+        }
+        try show(variables)
+        guard !noBuild else { return }
+        do {
             try await MissingKernel(request: MachineRequest(image: BuiltInImage.dev.rawValue), quiet: global.quiet)
                 .importAhead(client)
             _ = try await MissingImage(name: BuiltInImage.dev.rawValue, quiet: global.quiet).fetch(client)
+        } catch var error as CoveyError where error.code != .cancelled {
+            error.remedy =
+                (error.remedy.map { "\($0); " } ?? "") + "the variables are valid, and --no-build skips this step"
+            throw error
         }
-        if url.hasPrefix("https:") {
-            Standard.error(
-                "note: the SDK must trust the certificate from covey auth ca; name its file in SSL_CERT_FILE\n")
-        }
-        let variables = ["E2B_API_URL": url, "E2B_SANDBOX_URL": url, "E2B_API_KEY": key]
+    }
+
+    private func show(_ variables: [String: String]) throws {
         guard global.printed.format == .table || global.printed.format == .name else {
             return try global.printed.mutated(variables, name: "")
         }

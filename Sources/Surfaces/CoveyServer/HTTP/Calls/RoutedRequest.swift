@@ -13,6 +13,10 @@ struct RoutedRequest: Sendable {
     var idempotencyKey: String? { exchange.header("Idempotency-Key") }
 
     func respond() async throws {
+        if case .json = endpoint.route.form { try await dispatch() } else { try await exchange.asStream(dispatch) }
+    }
+
+    private func dispatch() async throws {
         switch endpoint.route.form {
         case .json: try await JSONCall(self).respond()
         case .events: try await StreamedResponse(self).sendEvents()

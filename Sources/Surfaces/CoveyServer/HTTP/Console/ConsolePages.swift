@@ -1,4 +1,3 @@
-internal import CResources
 internal import CoveyHTTP
 internal import CoveyModel
 internal import CoveySystem
@@ -6,7 +5,7 @@ internal import HTTPTypes
 internal import NIOCore
 
 /// The web console's files.
-enum ConsolePages {
+struct ConsolePages {
     private static let policy = [
         "default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'",
         "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
@@ -17,37 +16,34 @@ enum ConsolePages {
     /// From Debian's libjs-xterm.
     private static let xtermStyle = "/usr/share/javascript/xterm/xterm.css"
 
+    let file: @Sendable (String) -> String?
+
     /// For a browser, any path outside `/console` is a view of the one page. A script's mistyped path is not found.
-    static func send(_ path: [String], _ exchange: HTTPExchange) async throws {
+    func send(_ path: [String], _ exchange: HTTPExchange) async throws {
         let isView = path == [""] || exchange.headers[.accept]?.contains("text/html") == true
         let name = path.first == "console" ? path.dropFirst().joined(separator: "/") : isView ? "index.html" : ""
-        guard let type = name.split(separator: ".").last.flatMap({ types[String($0)] }), let body = try await read(name)
+        guard let type = name.split(separator: ".").last.flatMap({ Self.types[String($0)] }),
+            let body = try await read(name)
         else {
             throw Problem(
                 .notFound, "there is no such file",
                 remedy: name.hasPrefix("xterm/") ? "install libjs-xterm and node-xterm" : nil, code: .notFound)
         }
-        var headers: HTTPFields = [.contentSecurityPolicy: policy, .cacheControl: "no-cache"]
+        var headers: HTTPFields = [.contentSecurityPolicy: Self.policy, .cacheControl: "no-cache"]
         for (name, value) in ["Referrer-Policy": "no-referrer", "Cross-Origin-Opener-Policy": "same-origin"] {
             if let name = HTTPField.Name(name) { headers[name] = value }
         }
         try await exchange.send(.ok, body, type: "\(type); charset=utf-8", headers: headers)
     }
 
-    private static func read(_ name: String) async throws -> ByteBuffer? {
+    private func read(_ name: String) async throws -> ByteBuffer? {
         if name == "xterm/xterm.js" {
             return try await BlockingPool().run { try XtermScript.read() }.map { ByteBuffer(bytes: $0) }
         }
         if name == "xterm/xterm.css" {
-            return try await BlockingPool().run { fileExists(xtermStyle) ? try readFile(xtermStyle) : nil }
+            return try await BlockingPool().run { fileExists(Self.xtermStyle) ? try readFile(Self.xtermStyle) : nil }
                 .map { ByteBuffer(bytes: $0) }
         }
-        // The table and its strings are constants of the program, and it ends with an entry without a name.
-        var file: UnsafePointer<covey_text_file> = covey_console_files
-        while let found = file.pointee.name {
-            if String(cString: found) == name { return ByteBuffer(string: String(cString: file.pointee.text)) }
-            file += 1
-        }
-        return nil
+        return file(name).map { ByteBuffer(string: $0) }
     }
 }

@@ -1,4 +1,4 @@
-#include "resources.h"
+#include "console.h"
 
 #pragma clang diagnostic ignored "-Wc23-extensions"
 

@@ -1,4 +1,4 @@
-// Files that are compiled into the program.
+// The web console, which is compiled into the program.
 #pragma once
 
 #include <stddef.h>
@@ -10,7 +10,3 @@ typedef struct {
 
 // The web console's files. The last entry has no name.
 extern const covey_text_file *const covey_console_files;
-
-// The Python programs of the code interpreter.
-extern const char *const covey_interpreter_server;
-extern const char *const covey_interpreter_kernel;

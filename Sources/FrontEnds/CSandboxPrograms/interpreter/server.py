@@ -3,12 +3,14 @@
 Its argument is code for each new Python kernel. A line on standard output means that the port is open.
 """
 
+import contextlib
 import errno
 import json
 import os
 import queue
 import re
 import select
+import site
 import socketserver
 import sys
 import threading
@@ -25,6 +27,8 @@ from jupyter_client import KernelManager, kernelspec  # type: ignore[import-not-
 
 Json = dict[str, Any]
 MOST_CONTEXTS = 32
+# How long a cell waits for one that has been interrupted.
+GRACE_SECONDS = 10
 FORMATS = {
     "text/plain": "text",
     "text/html": "html",
@@ -39,6 +43,17 @@ FORMATS = {
     "application/vnd.covey.chart+json": "chart",
     "application/vnd.covey.data+json": "data",
 }
+
+
+def adopt(variables: dict[str, str]) -> None:
+    """Sets the environment of kernels, and prepares for what pip installs in the user's home."""
+    os.environ.update(variables)
+    programs = f"{site.getuserbase()}/bin"
+    if programs not in os.get_exec_path():
+        os.environ["PATH"] = os.pathsep.join([programs, *os.get_exec_path()])
+    # Python searches it only if it exists at the start. Without a writable home, pip installs nothing there.
+    with contextlib.suppress(OSError):
+        os.makedirs(site.getusersitepackages(), exist_ok=True)
 
 
 def event(kind: str, content: Json) -> "Json | None":
@@ -70,10 +85,14 @@ class Context:
         self.id, self.language, self.cwd = str(uuid.uuid4()), language, cwd
         self.lock = threading.Lock()
         self.manager = KernelManager(kernel_name=names[0])
-        self.manager.start_kernel(cwd=cwd)
+        # A restart also begins with this environment.
+        self.launched_with = dict(os.environ)
+        self.manager.start_kernel(cwd=cwd, env=dict(self.launched_with))
         self.connect()
 
     def connect(self) -> None:
+        self.environment = self.launched_with
+        self.was_interrupted = False
         self.client = self.manager.client()
         self.client.start_channels(stdin=False, hb=False)
         self.client.wait_for_ready(timeout=300)
@@ -105,14 +124,36 @@ class Context:
                 return
             if not self.manager.is_alive():
                 self.restart()
+            elif self.was_interrupted and not self.becomes_idle():
+                self.restart()
+                note = "An earlier cell ignored its interrupt. The kernel was restarted, and its variables are lost.\n"
+                send({"type": "stderr", "text": note, "timestamp": time.time_ns()})
+            self.was_interrupted = False
+            self.update_environment()
             if variables:
                 self.client.execute(f"get_ipython().set_cell_variables({variables!r})", silent=True)
             try:
                 self.follow(self.client.execute(code, allow_stdin=False, stop_on_error=False), send, is_gone)
             except ConnectionError:
                 self.manager.interrupt_kernel()
+                self.was_interrupted = True
             while self.client.shell_channel.msg_ready():
                 self.client.get_shell_msg()
+
+    def becomes_idle(self) -> bool:
+        try:
+            self.client.execute("", silent=True, reply=True, timeout=GRACE_SECONDS)
+        except TimeoutError:
+            return False
+        return True
+
+    def update_environment(self) -> None:
+        """Passes on only what has changed, so that a cell's own changes last."""
+        current = dict(os.environ)
+        changed = dict(current.items() - self.environment.items())
+        if changed and self.language == "python":
+            self.client.execute(f"__import__('os').environ.update({changed!r})", silent=True)
+        self.environment = current
 
     def follow(self, request: str, send: Callable[[Json], None], is_gone: Callable[[], bool]) -> None:
         has_begun = False
@@ -167,6 +208,7 @@ class Handler(BaseHTTPRequestHandler):
     def respond(self) -> None:
         try:
             body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
+            adopt(body.get("sandbox_env") or {})
             self.route(self.path.strip("/").split("/"), body)
         except KeyError as error:
             self.reply(404, f"{error} was not found")
