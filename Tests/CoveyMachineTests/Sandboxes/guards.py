@@ -79,9 +79,9 @@ class Guards(Case):
         self.assertGreaterEqual(failed_logins() - before, 7)
 
     def test_ports(self):
-        status, body, headers = request("/v1/vms?a=%ff", self.host, body=b"x" * 300_000)
+        status, body, headers = request("/v1/vms?a=%ff{|}", self.host, body=b"x" * 300_000)
         self.assertEqual((status, headers["Content-Type"]), (418, "text/html"))
-        self.assertEqual(body, b"/v1/vms?a=%ff None " + b"x" * 300_000)
+        self.assertEqual(body, b"/v1/vms?a=%ff{|} None " + b"x" * 300_000)
         self.assertEqual(request("/", envd(self.box) | {"E2b-Sandbox-Port": "8000"})[0], 400)
         with socket.create_connection(ADDRESS.split(":"), 120) as connection, connection.makefile("rb") as reader:
             head = f"GET /s HTTP/1.1\r\nHost: {self.host['Host']}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"

@@ -87,10 +87,10 @@ final class HTTPCodec: Sendable {
         guard side == .client else { return [ByteToMessageHandler(HTTPRequestDecoder(limitConfiguration: limits))] }
         var framing = HTTPRequestEncoder.Configuration()
         framing.automaticallySetFramingHeaders = false
+        // The listener has checked what is passed on. NIO's validator would refuse URLs that browsers send, such as `?q={a|b}`.
         return [
             HTTPRequestEncoder(configuration: framing),
             ByteToMessageHandler(HTTPResponseDecoder(leftOverBytesStrategy: .forwardBytes, limitConfiguration: limits)),
-            NIOHTTPRequestHeadersValidator(),
         ]
     }
 }
