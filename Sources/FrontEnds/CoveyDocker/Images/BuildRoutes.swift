@@ -33,19 +33,25 @@ enum BuildRoutes {
         }
         try await call.withProgress {
             try await builder.run {
-                let id = try await builder.engine.send(request(call, "build"), headers: headers(call)) {
+                let (id, closing) = try await builder.engine.send(request(call, "build"), headers: headers(call)) {
                     try await call.upload(to: $0)
                 } read: { response, _ in
                     try await call.begin()
                     return try await forward(&response, to: call)
                 }
                 if let id { try await builder.images.collect(id, as: names) }
+                for line in closing { try await call.exchange.stream(line, type: Call.json) }
             }
         }
     }
 
-    /// Sends each line as a chunk, which clients rely on. Returns the image's id; nil if the build has failed.
-    private static func forward(_ response: inout MessageReader, to call: Call) async throws -> ContentDigest? {
+    /// Sends each line as a chunk, which clients rely on.
+    ///
+    /// - Returns: The image's id, nil if the build has failed; and the closing lines, which clients expect last.
+    private static func forward(_ response: inout MessageReader, to call: Call) async throws -> (
+        id: ContentDigest?, closing: [[UInt8]]
+    ) {
+        var held: [[UInt8]] = []
         var (pending, id) = ([UInt8](), ContentDigest?.none)
         while let part = try await response.next() {
             pending += part
@@ -55,14 +61,19 @@ enum BuildRoutes {
                     line?["aux"]?["ID"]?.text
                     ?? (call.flag("q") ? line?["stream"]?.text?.filter { !$0.isNewline } : nil)
                 id = line?["error"] == nil ? text.flatMap { ContentDigest($0) } ?? id : nil
-                try await call.exchange.stream(pending[...end], type: Call.json)
+                held.append(Array(pending[...end]))
                 pending.removeSubrange(...end)
+                let isClosing = ["Successfully built ", "Successfully tagged "].contains {
+                    line?["stream"]?.text?.hasPrefix($0) == true
+                }
+                if isClosing, end < 1024, held.count < 1024 { continue }
+                for line in exchange(&held, with: []) { try await call.exchange.stream(line, type: Call.json) }
             }
             guard pending.count <= HTTPLimits.output else {
                 throw CoveyError(.failure, "the builder sent a line of more than 4 MiB")
             }
         }
-        return id
+        return (id, held)
     }
 
     private static func control(_ call: Call) async throws {
