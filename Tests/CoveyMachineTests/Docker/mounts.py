@@ -7,13 +7,14 @@ from pathlib import Path
 from support import Case, add_images, eventually, kill_daemon, run, sh
 
 RELOADER = """
-import ctypes, os
+import contextlib, ctypes, os
 libc = ctypes.CDLL(None)
 events = libc.inotify_init()
 MODIFY, MOVED_TO, CREATE = 2, 0x80, 0x100
 assert libc.inotify_add_watch(events, b"/src/app", MODIFY | MOVED_TO | CREATE) > 0
 while True:
-    print(*(open(entry).read() for entry in os.scandir("/src/app") if entry.name.endswith(".txt")), flush=True)
+    with contextlib.suppress(FileNotFoundError):
+        print(*(open(entry).read() for entry in os.scandir("/src/app") if entry.name.endswith(".txt")), flush=True)
     os.read(events, 65536)
 """
 
@@ -28,6 +29,11 @@ class Mounts(Case):
         def shows(text):
             eventually(lambda: sorted(run("docker logs --tail 1 app").split()) == text.split())
 
+        def is_watched():
+            file.write_text("watched")
+            time.sleep(2)
+            return "watched" in run("docker logs --tail 1 app")
+
         git = f"git -C {self.directory} -c user.name=test -c user.email=test@example.test"
         file = self.write("app/main.txt", "first")
         self.write("app/keep", "")
@@ -41,6 +47,8 @@ class Mounts(Case):
         self.write("app/new.txt", "added")
         shows("added renamed")
         kill_daemon()
+        # The new daemon answers before it watches again.
+        eventually(is_watched)
         run("sh -ec", f"{git} add .; {git} commit -m second; {git} switch main")
         stamp = file.stat().st_mtime_ns
         shows("first")
