@@ -45,6 +45,7 @@ import Testing
         "VMRemoveCommand": .forcedRemoval, "MachineRun": .forcedRemoval, "VMKillCommand": .kill, "VMStopCommand": .stop,
         "VMRestartCommand": .stop, "ContainerRoutes": .forcedRemoval, "LifecycleRoutes": .stop,
         "Sandbox+Life": .stop, "ControlCall": .forcedRemoval, "Sandboxes": .forcedRemoval,
+        "TemplateStart": .forcedRemoval,
         // The VM of a verification or of a failed restore is deleted with its volumes.
         "BackupRestore": .powerOff,
         // Copies of a snapshot or a fork.
