@@ -57,7 +57,7 @@ private struct Fixture {
             status.phase = .running
             guard isFenced else { return }
             status.conditions.set(
-                Condition(type: Condition.fenced, state: .yes, reason: "", message: "", since: Self.now()))
+                Condition(type: .fenced, state: .yes, reason: "", message: "", since: Self.now()))
         }
         return id
     }

@@ -29,7 +29,7 @@ import Testing
             for id in [writer, idle] { try await tick(id, "it is ready") { $0.condition("Ready")?.state == .yes } }
 
             free.withLock { $0 = ByteCount(0) }
-            try await tick(idle, "it is told") { $0.condition(Condition.diskFull)?.reason == "NoSpace" }
+            try await tick(idle, "it is told") { $0.condition(.diskFull)?.reason == "NoSpace" }
             let run = try #require(agent.worker(writer)?.vm.run)
             run.post(VMMEvent.diskFull)
             try await (run.vmm as? any PausableVMM)?.pause()
@@ -47,7 +47,7 @@ import Testing
             free.withLock { $0 = .gibibytes(1) }
             for id in [writer, idle] {
                 try await tick(id, "it has recovered") {
-                    $0.condition(Condition.diskFull) == nil && $0.condition("Ready")?.state == .yes
+                    $0.condition(.diskFull) == nil && $0.condition("Ready")?.state == .yes
                 }
                 #expect(rig.host.living(id).map(\.cpusRun) == [true])
             }

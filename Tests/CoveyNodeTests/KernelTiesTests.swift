@@ -90,7 +90,7 @@ struct KernelTiesTests {
         try machine.checkOwnKernel(for: "a fork")
         machine.status.conditions = [
             Condition(
-                type: Condition.sharedKernel, state: .yes, reason: "k", message: "with web",
+                type: .sharedKernel, state: .yes, reason: "k", message: "with web",
                 since: Timestamp(milliseconds: 1))
         ]
         let fork = #expect(throws: CoveyError.self) { try machine.checkOwnKernel(for: "a fork") }

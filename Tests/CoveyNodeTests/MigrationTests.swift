@@ -138,7 +138,7 @@ import Testing
             try await pair.expectIntact(on: pair.b, boots: 2)
             for rig in [pair.a, pair.b] { await rig.kill() }
             try await fail(after: 10)
-            let last = try await pair.a.wait(pair.id, "it gives up") { $0?.status.condition(Condition.gaveUp) != nil }
+            let last = try await pair.a.wait(pair.id, "it gives up") { $0?.status.condition(.gaveUp) != nil }
             #expect(last?.status.phase == .failed && last?.status.node == pair.b.node)
         }
     }

@@ -40,7 +40,7 @@ extension Pair {
     }
 
     fileprivate func condition() async throws -> Condition? {
-        try await a.repositories.machines.get(id).status.condition(Condition.backedUp)
+        try await a.repositories.machines.get(id).status.condition(.backedUp)
     }
 
     fileprivate func expectNoCopies() async throws {

@@ -46,7 +46,7 @@ extension Pair {
 }
 
 extension VirtualMachine {
-    fileprivate var isReplicated: Bool { status.condition(Condition.replicated)?.state == .yes }
+    fileprivate var isReplicated: Bool { status.condition(.replicated)?.state == .yes }
 }
 
 @Suite(.timeLimit(.minutes(10))) struct ReplicationTests {
@@ -186,7 +186,7 @@ extension VirtualMachine {
             try removeFile(pair.a.layout.disk(pair.id))
             try await pair.a.want(pair.id, .stopMachine) { $0.wanted = .stopped }
             try await pair.wait("the final round has ended") {
-                $0.hasFinalReplica || $0.status.condition(Condition.replicated)?.reason == ErrorCode.notFound.rawValue
+                $0.hasFinalReplica || $0.status.condition(.replicated)?.reason == ErrorCode.notFound.rawValue
             }
             #expect(try await pair.a.wait(pair.migrate(to: pair.b, .cold)).status.state == .failed)
             #expect(fileExists("\(pair.copy)/root"))
@@ -284,7 +284,7 @@ extension VirtualMachine {
                     spec.placement?.onPartition = policy
                 }
                 try await rig.wait(machine.metadata.id, "the condition follows") {
-                    ($0?.status.condition(Condition.fenced) != nil) == (policy == .stop)
+                    ($0?.status.condition(.fenced) != nil) == (policy == .stop)
                 }
                 try await rig.eventually("the guard follows") { covered.names.withLock(\.isEmpty) == (policy == .keep) }
             }

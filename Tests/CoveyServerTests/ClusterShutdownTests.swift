@@ -60,7 +60,7 @@ private struct Fixture: Sendable {
             status.phase = .running
             status.replica = ReplicaStatus(node: b, takenAt: Self.now, volumes: [], transferred: ByteCount(1))
             status.conditions = [
-                Condition(type: Condition.replicated, state: .yes, reason: "Current", message: "", since: Self.now)
+                Condition(type: .replicated, state: .yes, reason: "Current", message: "", since: Self.now)
             ]
         }
         return id
@@ -106,7 +106,7 @@ private struct Fixture: Sendable {
         try await machines.updateStatus(stuck) {
             $0.conditions.set(
                 Condition(
-                    type: Condition.replicated, state: .no, reason: "exhausted", message: "full", since: Fixture.now))
+                    type: .replicated, state: .no, reason: "exhausted", message: "full", since: Fixture.now))
         }
         let ends = try await answer
         #expect(ends.map(\.node) == ["b", nil, nil, nil] && ends.allSatisfy(\.isDone))
@@ -116,7 +116,7 @@ private struct Fixture: Sendable {
         #expect(arrived.status.node == b && arrived.spec.hold == nil)
 
         let nodes = fixture.repositories.nodes
-        #expect(try await nodes.get(fixture.a).status.conditions.map(\.type) == [Condition.schedulable])
+        #expect(try await nodes.get(fixture.a).status.conditions.map(\.type) == [ConditionType.schedulable])
         try await HostShutdown(context: fixture.context).cancel { _ in }
         #expect(try await nodes.get(fixture.a).status.conditions == [])
     }
@@ -146,7 +146,7 @@ private struct Fixture: Sendable {
         try await repositories.machines.updateStatus(id) { status in
             status.replica?.outdated = true
             status.conditions.set(
-                Condition(type: Condition.fenced, state: .yes, reason: "", message: "", since: Fixture.now))
+                Condition(type: .fenced, state: .yes, reason: "", message: "", since: Fixture.now))
         }
         _ = try await repositories.fencing.beat(fixture.a, declaring: FenceTerms(timeout: .seconds(1), hold: .zero))
         _ = try await fixture.store.transact(Transaction(success: [.delete("presence/\(fixture.a)")]))

@@ -91,7 +91,7 @@ package final class ConfigurationKeeper: Sendable {
             logger.error(
                 "configuration reload failed; keeping the previous configuration", metadata: ["error": "\(problem)"])
             say(
-                "ConfigurationReadable", "Unreadable",
+                .configurationReadable, "Unreadable",
                 "cannot reload the configuration; the previous one stays in effect: \(problem)")
             return nil
         }
@@ -102,7 +102,7 @@ package final class ConfigurationKeeper: Sendable {
             let fixed = state.inForce.fixed
             state.inForce = reading
             state.inForce.fixed = fixed
-            state.conditions.clear("ConfigurationReadable")
+            state.conditions.clear(.configurationReadable)
             return Outcome(applied: applied, waiting: waiting)
         }
         // Said at the level of before: the new one may hide it.
@@ -114,16 +114,16 @@ package final class ConfigurationKeeper: Sendable {
             ])
         apply(reading)
         if outcome.waiting.isEmpty {
-            state.withLock { $0.conditions.clear("ConfigurationApplied") }
+            state.withLock { $0.conditions.clear(.configurationApplied) }
         } else {
             say(
-                "ConfigurationApplied", "RestartNeeded",
+                .configurationApplied, "RestartNeeded",
                 "these changed settings require a daemon restart: \(outcome.waiting.joined(separator: ", "))")
         }
         return outcome
     }
 
-    private func say(_ type: String, _ reason: String, _ message: String) {
+    private func say(_ type: ConditionType, _ reason: String, _ message: String) {
         let condition = Condition(type: type, state: .no, reason: reason, message: message, since: now())
         state.withLock { $0.conditions.set(condition) }
     }

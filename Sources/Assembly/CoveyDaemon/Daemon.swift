@@ -288,7 +288,7 @@ package struct Daemon: Sendable {
     private static func shares(_ now: Timestamp) -> Condition? {
         guard Virtiofsd.find() == nil else { return nil }
         return Condition(
-            type: Condition.shares, state: .no, reason: "VirtiofsdMissing",
+            type: .shares, state: .no, reason: "VirtiofsdMissing",
             message: "virtiofsd is not installed, so directories cannot be shared: \(Virtiofsd.installHint)",
             since: now)
     }

@@ -114,12 +114,12 @@ extension Daemon {
         do {
             try await route.install()
             return Condition(
-                type: "HostNames", state: .yes, reason: "Routed", message: "this host resolves VM names as NAME.vm",
+                type: .hostNames, state: .yes, reason: "Routed", message: "this host resolves VM names as NAME.vm",
                 since: now)
         } catch {
             let problem = CoveyError.wrapping(error)
             return Condition(
-                type: "HostNames", state: .no, reason: "NotRouted",
+                type: .hostNames, state: .no, reason: "NotRouted",
                 message: "this host cannot resolve VM names: \(problem); \(problem.remedy ?? route.otherwise)",
                 since: now)
         }

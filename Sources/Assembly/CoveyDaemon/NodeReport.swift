@@ -29,7 +29,7 @@ struct NodeReport {
             found.append(facts)
         }
         let limits = try await supervisor.limitations().map {
-            Condition(type: "Limits", state: .no, reason: "ControlGroups", message: $0, since: now)
+            Condition(type: .limits, state: .no, reason: "ControlGroups", message: $0, since: now)
         }
         var status = NodeStatus(
             instance: identity.instance, architecture: host.architecture, kernelRelease: host.release, cpus: host.cpus,

@@ -36,7 +36,7 @@ package struct Condition: Hashable, Codable, Sendable {
     package enum State: String, Codable, Sendable { case yes = "true", no = "false", unknown }
 
     /// What is said: `Ready`, `GuestReachable`, `Limited`.
-    package var type: String
+    package var type: ConditionType
     /// Whether it holds.
     package var state: State
     /// One word in CamelCase for programs.
@@ -47,20 +47,13 @@ package struct Condition: Hashable, Codable, Sendable {
     package var since: Timestamp
 
     /// Makes a condition.
-    package init(type: String, state: State, reason: String, message: String, since: Timestamp) {
+    package init(type: ConditionType, state: State, reason: String, message: String, since: Timestamp) {
         self.type = type
         self.state = state
         self.reason = reason
         self.message = message
         self.since = since
     }
-}
-
-extension Condition {
-    /// The type of what is said of a machine's shared folders: false while one is not served any more.
-    package static let shares = "Shares"
-    /// True once the guest kernel has killed a process for lack of memory, until the next start.
-    package static let outOfMemory = "OutOfMemory"
 }
 
 extension [Condition] {
@@ -73,5 +66,5 @@ extension [Condition] {
     }
 
     /// Takes a condition away.
-    package mutating func clear(_ type: String) { removeAll { $0.type == type } }
+    package mutating func clear(_ type: ConditionType) { removeAll { $0.type == type } }
 }

@@ -123,7 +123,7 @@ package struct FailoverController: Sendable {
 
     private func block(_ machine: VirtualMachine, _ error: CoveyError) async throws {
         let condition = Condition(
-            type: Condition.failoverBlocked, state: .yes, reason: error.code.rawValue,
+            type: .failoverBlocked, state: .yes, reason: error.code.rawValue,
             message: "it waits for its lost node: \(error.message)", since: now())
         guard !machine.status.conditions.contains(where: { $0.message == condition.message }) else { return }
         logger.warning("cannot fail a VM over", metadata: ["vm": "\(machine.metadata.id)", "error": "\(error)"])

@@ -21,7 +21,7 @@ struct NodeFilter: Hashable {
         if isBound { return nil }
         let node = member.node
         if node.spec.cordoned { return "it is cordoned" }
-        if let trouble = node.status.conditions.first(where: { $0.type == Condition.schedulable && $0.state == .no }) {
+        if let trouble = node.status.conditions.first(where: { $0.type == .schedulable && $0.state == .no }) {
             return trouble.message
         }
         if let taint = node.spec.taints.first(where: { !tolerations.contains($0) }) {

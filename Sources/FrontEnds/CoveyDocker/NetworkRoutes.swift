@@ -96,7 +96,7 @@ enum NetworkRoutes {
         let applied = try await call.client.machines.wait(changed.metadata.id, within: .seconds(120)) {
             $0.status.phase != .running || $0.status.observedGeneration >= changed.metadata.generation
         }
-        if let problem = applied?.status.conditions.first(where: { $0.type == "Interfaces" }) {
+        if let problem = applied?.status.conditions.first(where: { $0.type == .interfaces }) {
             throw CoveyError(.unavailable, problem.message, remedy: "Covey keeps trying; a restart applies it too")
         }
         try await call.done(.ok)

@@ -81,7 +81,7 @@ package final class ServiceContext: Sendable {
             (node.status.reserved, node.status.machines) = (member.reserved, member.reservations.count)
             node.status.conditions.set(
                 Condition(
-                    type: "Ready", state: member.isPresent ? .yes : .unknown,
+                    type: .ready, state: member.isPresent ? .yes : .unknown,
                     reason: member.isPresent ? "Present" : "Silent",
                     message: member.isPresent
                         ? "its daemon is running" : "its daemon sends no heartbeats",

@@ -70,6 +70,6 @@ struct StatusCheck {
 
 extension VirtualMachine {
     fileprivate var isReplicated: Bool {
-        status.conditions.contains { $0.type == Condition.replicated && $0.state == .yes }
+        status.conditions.contains { $0.type == .replicated && $0.state == .yes }
     }
 }

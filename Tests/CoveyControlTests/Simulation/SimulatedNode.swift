@@ -226,9 +226,9 @@ final class SimulatedNode: @unchecked Sendable {
                 let reason = daemon.health.trouble(disk: .gibibytes(9), memory: nil, at: uptime)?.reason
                 if reason != stored {
                     try await daemon.repositories.nodes.updateStatus(id) { [now = wallClock] status in
-                        guard let reason else { return status.conditions.clear(Condition.schedulable) }
+                        guard let reason else { return status.conditions.clear(.schedulable) }
                         status.conditions.set(
-                            Condition(type: Condition.schedulable, state: .no, reason: reason, message: "", since: now))
+                            Condition(type: .schedulable, state: .no, reason: reason, message: "", since: now))
                     }
                     stored = reason
                 }
@@ -271,7 +271,7 @@ final class SimulatedNode: @unchecked Sendable {
             guard machine.spec.isHighlyAvailable else { return }
             status.conditions.set(
                 Condition(
-                    type: Condition.fenced, state: .yes, reason: "", message: "", since: machine.metadata.createdAt))
+                    type: .fenced, state: .yes, reason: "", message: "", since: machine.metadata.createdAt))
         }
     }
 

@@ -55,5 +55,5 @@ extension AgentCluster {
 }
 
 extension VirtualMachine {
-    var replicatedReason: String? { status.conditions.first { $0.type == Condition.replicated }?.reason }
+    var replicatedReason: String? { status.conditions.first { $0.type == .replicated }?.reason }
 }

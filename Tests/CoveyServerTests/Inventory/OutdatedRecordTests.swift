@@ -172,7 +172,8 @@ struct OutdatedRecordTests {
             #expect(try await records.nodes.list().items.map(\.metadata.name).sorted() == ["a", "b"])
             #expect(try await records.store.list("node/\(c.id)/").entries.isEmpty)
             try await cluster.wait(moved) { $0.status.node == b.id && $0.status.phase == .running }
-            #expect(try await records.machines.get(lost).status.conditions.map(\.type).contains(Condition.diskMissing))
+            #expect(
+                try await records.machines.get(lost).status.conditions.map(\.type).contains(ConditionType.diskMissing))
             #expect(try await records.volumes.get(volume).status.state == .failed)
             try await cluster.delete(lost)
             try await cluster.finish(records.volumes.requestRemoval(volume, node: b.id, requestID: "rm").operation)

@@ -96,7 +96,7 @@ struct RestoreTests {
             try await cluster.restore(backup, starting: cluster.hosts.filter { $0 !== lost })
             try await cluster.repositories.restores.excuse(lost.id)
             let machine = try await cluster.wait(id) {
-                $0.status.conditions.contains { $0.type == Condition.diskMissing }
+                $0.status.conditions.contains { $0.type == .diskMissing }
             }
             #expect(machine.status.lastError?.code == .notFound || machine.status.lastError?.code == .conflict)
             // Each is listed twice if the lost node had time to send a replica here.

@@ -91,13 +91,13 @@ package struct StateStore: Sendable {
     package func conditions(_ now: Timestamp) -> [Condition] {
         var conditions = [
             Condition(
-                type: "Store", state: .yes, reason: "Open", message: "state is stored in \(open.place())", since: now)
+                type: .store, state: .yes, reason: "Open", message: "state is stored in \(open.place())", since: now)
         ]
         if let trouble = open.trouble() {
             let remedy = trouble.error.remedy.map { "; \($0)" } ?? ""
             conditions.append(
                 Condition(
-                    type: "StoreWritable", state: .no, reason: trouble.error.code.rawValue,
+                    type: .storeWritable, state: .no, reason: trouble.error.code.rawValue,
                     message: trouble.error.description + remedy, since: now.advanced(by: .zero - trouble.lasting)))
         }
         return conditions

@@ -17,11 +17,6 @@ package struct BackupStatus: Hashable, Codable, Sendable {
     package init() {}
 }
 
-extension Condition {
-    /// False if a VM's last backup failed, or its scheduled one is overdue.
-    package static let backedUp = "BackedUp"
-}
-
 extension VirtualMachine {
     private static let backupRetryDelay = Duration.seconds(300)
 
@@ -51,7 +46,7 @@ extension VirtualMachine {
     /// Its ``Condition/backedUp``; nil if there is nothing to say.
     package func backupCondition(at now: Timestamp) -> Condition? {
         func condition(_ state: Condition.State, _ reason: String, _ message: String) -> Condition {
-            Condition(type: Condition.backedUp, state: state, reason: reason, message: message, since: now)
+            Condition(type: .backedUp, state: state, reason: reason, message: message, since: now)
         }
         if let error = status.backup?.lastError {
             return condition(.no, "Failed", "the last backup failed: \(error.message)")

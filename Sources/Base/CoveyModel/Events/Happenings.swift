@@ -17,7 +17,7 @@ extension MachineStatus {
         found += livingHappenings(since: old)
         // What is kept for a fork goes on at once: nothing has ended.
         if let lastEnd, endedAt != old.endedAt, suspended?.template == nil { found.append(ending(lastEnd)) }
-        if let lost = conditions.first(where: { $0.type == Condition.shares && $0.state == .no }),
+        if let lost = conditions.first(where: { $0.type == .shares && $0.state == .no }),
             !old.conditions.contains(where: { $0.type == lost.type && $0.message == lost.message })
         {
             found.append(Happening(.conditionChanged, lost.message, detail: lost.reason))
@@ -35,7 +35,7 @@ extension MachineStatus {
         end == .programExited ? "its command exited with code \(exitCode ?? 0)" : end.sentence
     }
 
-    private var isReady: Bool { conditions.contains { $0.type == "Ready" && $0.state == .yes } }
+    private var isReady: Bool { conditions.contains { $0.type == .ready && $0.state == .yes } }
 
     private func ending(_ end: RunEnd) -> Happening {
         switch end {
@@ -96,11 +96,12 @@ extension [Condition] {
             return Happening(
                 .conditionChanged,
                 "\(condition.type) is \(condition.state.rawValue): \(condition.reason): \(condition.message)",
-                detail: condition.type)
+                detail: condition.type.rawValue)
         }
         for condition in old where !contains(where: { $0.type == condition.type }) {
             found.append(
-                Happening(.conditionChanged, "condition \(condition.type) was cleared", detail: condition.type))
+                Happening(.conditionChanged, "condition \(condition.type) was cleared", detail: condition.type.rawValue)
+            )
         }
         return found
     }

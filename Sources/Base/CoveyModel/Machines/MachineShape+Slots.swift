@@ -28,8 +28,3 @@ extension MachineStatus {
     /// Whether a volume that the run may be using can be unplugged while it goes on.
     package func canUnplug(_ id: VolumeID) -> Bool { phase == .running && slot(of: id) != nil }
 }
-
-extension Condition {
-    /// The condition that says why a volume that was to be taken from a running machine is there still.
-    package static let volumeKept = "VolumeKept"
-}

@@ -1,6 +1,6 @@
 extension VirtualMachine {
     /// Whether it is what its spec calls ready.
-    package var isReady: Bool { status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
+    package var isReady: Bool { status.conditions.contains { $0.type == .ready && $0.state == .yes } }
 
     /// Whether its command has exited. Errors: why it will have no exit code.
     ///

@@ -96,5 +96,5 @@ package enum Voters {
 
 extension Node {
     /// Whether the server found its heartbeat.
-    package var isReady: Bool { status.conditions.contains { $0.type == "Ready" && $0.state == .yes } }
+    package var isReady: Bool { status.conditions.contains { $0.type == .ready && $0.state == .yes } }
 }

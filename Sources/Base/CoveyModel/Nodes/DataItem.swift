@@ -54,15 +54,10 @@ package struct DataItem: Hashable, Codable, Sendable {
     package init(_ kind: DataKind, id: String) { (self.kind, self.id) = (kind, id) }
 }
 
-extension Condition {
-    /// True if a restore found no current copy of a VM's root disk.
-    package static let diskMissing = "DiskMissing"
-}
-
 extension VirtualMachine {
     /// Whether a new root disk would replace data. A failover without a replica starts from the image, and says so.
     package var needsExistingDisk: Bool {
-        status.conditions.contains { $0.type == Condition.diskMissing }
+        status.conditions.contains { $0.type == .diskMissing }
             || status.runGeneration > 0 && status.move?.hasCopy != false
     }
 }

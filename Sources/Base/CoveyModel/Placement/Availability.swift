@@ -47,21 +47,6 @@ package struct FenceTerms: Hashable, Codable, Sendable {
     package var hold: Duration { .milliseconds(holdMilliseconds) }
 }
 
-extension Condition {
-    /// True once the guard of a VM's node kills it when the node is cut off.
-    package static let fenced = "Fenceable"
-    /// True while an HA VM of a lost node cannot be moved.
-    package static let failoverBlocked = "FailoverBlocked"
-    /// Whether a failover would start the VM from its replica now, and the replica is being updated.
-    package static let replicated = "Replicated"
-    /// False while no other node is prepared for an HA VM that is not replicated.
-    package static let standby = "Standby"
-    /// True once an unhealthy VM is no longer restarted.
-    package static let gaveUp = "RestartsExhausted"
-    /// False while a node takes no new VMs because of its own state.
-    package static let schedulable = "Schedulable"
-}
-
 extension MachineSpec {
     /// Whether it is fenced and restarted elsewhere when its node is lost.
     package var isHighlyAvailable: Bool { placement?.onPartition == .stop }

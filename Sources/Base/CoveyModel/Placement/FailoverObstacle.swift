@@ -76,12 +76,12 @@ extension VirtualMachine {
     }
 
     /// Why it waits for its lost node; nil if it does not.
-    package var failoverBlock: Condition? { status.conditions.first { $0.type == Condition.failoverBlocked } }
+    package var failoverBlock: Condition? { status.conditions.first { $0.type == .failoverBlocked } }
 
     /// Why this HA VM would not survive the loss of its node, by its conditions; nil if it would, or is not HA.
     package var whyUnprotected: String? {
         guard spec.isHighlyAvailable, !spec.deleting, status.node != nil else { return nil }
-        let type = spec.replicationInterval == nil ? Condition.standby : Condition.replicated
+        let type = spec.replicationInterval == nil ? ConditionType.standby : ConditionType.replicated
         let found = failoverBlock ?? status.conditions.first { $0.type == type && $0.state == .no }
         // Without a replica, no obstacle depends on the time.
         let obstacle = spec.replicationInterval == nil ? failoverObstacle(at: metadata.createdAt) : nil

@@ -127,8 +127,6 @@ package struct NodeVerdict: Hashable, Codable, Sendable {
 }
 
 extension Condition {
-    /// False while a VM waits for a node or for capacity, and while it is being preempted.
-    package static let scheduled = "Scheduled"
     /// The reason of ``scheduled`` from a preemption until the VM has stopped.
     package static let preempted = "Preempted"
     /// The reason of `Ready` while a VM's node sends no heartbeats.
@@ -147,7 +145,7 @@ extension VirtualMachine {
 
 extension MachineStatus {
     /// Why it waits for the scheduler, or is being preempted; nil otherwise.
-    package var unscheduled: Condition? { conditions.first { $0.type == Condition.scheduled && $0.state == .no } }
+    package var unscheduled: Condition? { conditions.first { $0.type == .scheduled && $0.state == .no } }
 }
 
 extension [NodeVerdict] {

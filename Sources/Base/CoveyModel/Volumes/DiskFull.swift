@@ -1,8 +1,3 @@
-extension Condition {
-    /// True for a running VM while its host's disk is full. It is also the reason of `Ready` while that pauses the VM.
-    package static let diskFull = "DiskFull"
-}
-
 extension CoveyError {
     /// What to do about a full disk.
     package static let diskFullRemedy =
@@ -16,5 +11,7 @@ extension CoveyError {
 
 extension MachineStatus {
     /// Whether its VMM has paused it until a write to the host's disk succeeds.
-    package var isStalled: Bool { conditions.contains { $0.type == "Ready" && $0.reason == Condition.diskFull } }
+    package var isStalled: Bool {
+        conditions.contains { $0.type == .ready && $0.reason == ConditionType.diskFull.rawValue }
+    }
 }

@@ -197,10 +197,10 @@ package final class NodeAgent: Sendable {
         let records = setAside
         do {
             try await repositories.nodes.updateStatus(node.id) { [now = node.clock.now()] status in
-                guard let first = records.first else { return status.conditions.clear("RecordsReadable") }
+                guard let first = records.first else { return status.conditions.clear(.recordsReadable) }
                 status.conditions.set(
                     Condition(
-                        type: "RecordsReadable", state: .no, reason: "SetAside",
+                        type: .recordsReadable, state: .no, reason: "SetAside",
                         message: "\(records.count) unreadable \(records.count == 1 ? "record is" : "records are") "
                             + "quarantined, including \(first.key): \(first.reason)", since: now))
             }

@@ -29,9 +29,9 @@ final class EscalationHook: PlanHook, ReconcileHook {
         if shouldMove(machine) { return try await move(machine) }
         guard status.phase == .failed, status.lastEnd == .unhealthy, machine.spec.wanted != .stopped,
             machine.isOver(at: vm.clock.now())
-        else { return try await vm.clearCondition(Condition.gaveUp, current: machine) }
+        else { return try await vm.clearCondition(.gaveUp, current: machine) }
         try await vm.setCondition(
-            Condition.gaveUp, .yes, reason: "Unhealthy",
+            .gaveUp, .yes, reason: "Unhealthy",
             "it is still unhealthy after \(status.restarts) restarts, and stays down until it is started",
             current: machine)
     }

@@ -19,7 +19,7 @@ final class FenceHook: AdmissionHook, PrestartHook, PoststopHook, ReconcileHook 
 
     func prestart(_ launch: inout Launch) async throws {
         guard launch.machine.spec.isHighlyAvailable else {
-            return try await vm.clearCondition(Condition.fenced, current: launch.machine)
+            return try await vm.clearCondition(.fenced, current: launch.machine)
         }
         let name = launch.plan.processName
         launch.undo.add { [heartbeat] in try await heartbeat.fence(.release(name)) }
@@ -30,7 +30,7 @@ final class FenceHook: AdmissionHook, PrestartHook, PoststopHook, ReconcileHook 
 
     /// A VM may have been started before its host was in a cluster.
     func reconcile(_ machine: VirtualMachine) async throws {
-        try await vm.clearCondition(Condition.failoverBlocked, current: machine)
+        try await vm.clearCondition(.failoverBlocked, current: machine)
         guard machine.spec.isHighlyAvailable else { return try await uncover(machine) }
         guard let run = vm.run, hasLease() else { return }
         try await cover(run.vmm.handle.processName, of: machine)
@@ -38,7 +38,7 @@ final class FenceHook: AdmissionHook, PrestartHook, PoststopHook, ReconcileHook 
 
     /// Releases a VM that is no longer HA. The condition goes first: a failover relies on it.
     private func uncover(_ machine: VirtualMachine) async throws {
-        try await vm.clearCondition(Condition.fenced, current: machine)
+        try await vm.clearCondition(.fenced, current: machine)
         guard machine.spec.placement?.onPartition == .keep, let name = vm.run?.vmm.handle.processName, name != released
         else { return }
         try await heartbeat.fence(.release(name))
@@ -64,7 +64,7 @@ extension Condition {
     /// Says that a VM's VMM is under the guard's fence deadline.
     static func guarded(since: Timestamp) -> Condition {
         Condition(
-            type: Condition.fenced, state: .yes, reason: "Guarded",
+            type: .fenced, state: .yes, reason: "Guarded",
             message: "if its node is cut off, it is killed and restarted elsewhere", since: since)
     }
 }

@@ -46,10 +46,10 @@ struct NodeHealthReporter: Sendable {
         let trouble = node.health.withLock { $0.trouble(disk: disk, memory: memory, at: node.clock.uptime()) }
         guard trouble?.reason != stored else { return stored }
         try await nodes.updateStatus(node.id) { [now = node.clock.now()] status in
-            guard let trouble else { return status.conditions.clear(Condition.schedulable) }
+            guard let trouble else { return status.conditions.clear(.schedulable) }
             status.conditions.set(
                 Condition(
-                    type: Condition.schedulable, state: .no, reason: trouble.reason, message: trouble.message,
+                    type: .schedulable, state: .no, reason: trouble.reason, message: trouble.message,
                     since: now))
         }
         return trouble?.reason

@@ -217,17 +217,17 @@ extension VirtualMachine {
             let message = "no other node is prepared for it" + (error.map { ": \($0.message)" } ?? " yet")
             status.conditions.set(
                 Condition(
-                    type: Condition.standby, state: .no, reason: error?.code.rawValue ?? "Preparing", message: message,
+                    type: .standby, state: .no, reason: error?.code.rawValue ?? "Preparing", message: message,
                     since: now))
         } else if spec.isHighlyAvailable, !replicates, !isClosed, let shortage {
             status.conditions.set(
-                Condition(type: Condition.standby, state: .no, reason: "NoRoom", message: shortage.message, since: now))
+                Condition(type: .standby, state: .no, reason: "NoRoom", message: shortage.message, since: now))
         } else {
-            status.conditions.clear(Condition.standby)
+            status.conditions.clear(.standby)
         }
         guard replicates else {
             status.replica = nil
-            return status.conditions.clear(Condition.replicated)
+            return status.conditions.clear(.replicated)
         }
         // A volume that has been detached may return with other data.
         status.replica?.volumes.removeAll { [attached = spec.volumeIDs] in !attached.contains($0) }
@@ -249,6 +249,6 @@ extension VirtualMachine {
             (state, reason, message) = (.yes, "Current", "a failover would start it from its replica")
         }
         status.conditions.set(
-            Condition(type: Condition.replicated, state: state, reason: reason, message: message, since: now))
+            Condition(type: .replicated, state: state, reason: reason, message: message, since: now))
     }
 }

@@ -37,7 +37,7 @@ final class BackupScheduler: Sendable {
         else { return nil }
         let now = node.clock.now()
         let wanted = machine.backupCondition(at: now)
-        let shown = machine.status.condition(Condition.backedUp)
+        let shown = machine.status.condition(.backedUp)
         if wanted?.message != shown?.message { try await repositories.backupRequests.record(for: id) }
         guard let schedule = machine.spec.backups else { return nil }
         // Stopped VMs are looked at too, since a change of the status alone is not announced.

@@ -115,7 +115,7 @@ struct StoreChange {
             else { return }
             // The VM is moving here, and starts from this copy.
             if owner == node.id, status.move?.hasCopy == true { return }
-            let isMissing = status.conditions.contains { $0.type == Condition.diskMissing }
+            let isMissing = status.conditions.contains { $0.type == .diskMissing }
             guard try await !repositories.nodes.present().union([node.id]).contains(owner) || isMissing else { return }
         }
         try await ReplicaQuarantine(inventory: inventory, disks: disks).take(StoredCopy(path: entry.path), of: id)

@@ -43,7 +43,7 @@ final class MachineContext: Sendable {
 
     /// Stores a condition, unless `current` already has it.
     func setCondition(
-        _ type: String, _ state: Condition.State, reason: String, _ message: String,
+        _ type: ConditionType, _ state: Condition.State, reason: String, _ message: String,
         current: VirtualMachine? = nil
     ) async throws {
         if let known = current?.status.condition(type), known.state == state, known.reason == reason,
@@ -56,7 +56,7 @@ final class MachineContext: Sendable {
     }
 
     /// Removes a condition, if `current` has it.
-    func clearCondition(_ type: String, current: VirtualMachine) async throws {
+    func clearCondition(_ type: ConditionType, current: VirtualMachine) async throws {
         guard current.status.condition(type) != nil else { return }
         try await store.updateStatus { $0.conditions.clear(type) }
     }
@@ -66,7 +66,7 @@ extension MachineStatus {
     /// Whether the VM is stopped or failed.
     var isDown: Bool { phase == .stopped || phase == .failed }
 
-    func condition(_ type: String) -> Condition? { conditions.first { $0.type == type } }
+    func condition(_ type: ConditionType) -> Condition? { conditions.first { $0.type == type } }
 
     /// Changes the phase by the rules of ``MachineLifecycle``.
     mutating func move(to next: MachinePhase) throws {

@@ -26,7 +26,7 @@ struct Arrival {
             try await copies.with(vm.id) { try await install($0, move) }
         } catch let error as CoveyError where error.code == .notFound {
             if machine.spec.deleting { return }
-            try await vm.setCondition("Ready", .no, reason: "DisksMissing", error.description, current: machine)
+            try await vm.setCondition(.ready, .no, reason: "DisksMissing", error.description, current: machine)
             throw error
         }
         await vm.node.confirm(.vm, "\(vm.id)", generation: move.number)

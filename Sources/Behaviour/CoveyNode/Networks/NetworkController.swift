@@ -425,7 +425,7 @@ actor NetworkController {
         await sayOnNode()
         let hurt = Dictionary(found.compactMap { problem in problem.key.map { ($0.machine, problem.error) } }) { $1 }
         for id in carried.keys.sorted() {
-            await update(id, "NetworkReady", hurt[id].map { ("NotCarried", "\($0)") })
+            await update(id, .networkReady, hurt[id].map { ("NotCarried", "\($0)") })
         }
     }
 
@@ -438,15 +438,15 @@ actor NetworkController {
             guard count != denied[id, default: 0] else { continue }
             denied[id] = count
             await update(
-                id, "EgressDenied", ("Refused", "\(count) packets were denied by the egress policy"))
+                id, .egressDenied, ("Refused", "\(count) packets were denied by the egress policy"))
         }
     }
 
-    private func update(_ id: MachineID, _ type: String, _ fact: (reason: String, message: String)?) async {
+    private func update(_ id: MachineID, _ type: ConditionType, _ fact: (reason: String, message: String)?) async {
         do {
             try await machines.writer(id).updateStatus { [now = node.clock.now()] status in
                 guard let fact else { return status.conditions.clear(type) }
-                let state: Condition.State = type == "NetworkReady" ? .no : .yes
+                let state: Condition.State = type == .networkReady ? .no : .yes
                 status.conditions.set(
                     Condition(type: type, state: state, reason: fact.reason, message: fact.message, since: now))
             }
@@ -465,10 +465,10 @@ actor NetworkController {
         guard remarks != said else { return }
         do {
             try await nodes.updateStatus(node.id) { [now = node.clock.now()] status in
-                guard !remarks.isEmpty else { return status.conditions.clear("NetworksReady") }
+                guard !remarks.isEmpty else { return status.conditions.clear(.networksReady) }
                 status.conditions.set(
                     Condition(
-                        type: "NetworksReady", state: .no, reason: "NotAsWanted",
+                        type: .networksReady, state: .no, reason: "NotAsWanted",
                         message: remarks.prefix(5).joined(separator: "; "), since: now))
             }
             said = remarks

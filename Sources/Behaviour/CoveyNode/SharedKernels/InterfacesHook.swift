@@ -6,7 +6,7 @@ internal import CoveyVMM
 
 /// Applies a change of a running VM's networks, by plugging interfaces as for the members of a shared kernel.
 final class InterfacesHook: RunObserver, ReconcileHook {
-    private static let condition = "Interfaces"
+    private static let condition = ConditionType.interfaces
 
     private let vm: MachineContext
     private let kernels: SharedKernels

@@ -16,7 +16,7 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             launch.plan.cpuLimit = max(limit, Double(launch.plan.cpus))
         }
         if let warning = seat.warning {
-            try await vm.setCondition(Condition.separateLocks, .yes, reason: "TwoKernels", warning)
+            try await vm.setCondition(.separateLocks, .yes, reason: "TwoKernels", warning)
         }
     }
 
@@ -31,7 +31,7 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
 
     func reconcile(_ machine: VirtualMachine) async throws {
         guard let kernel = vm.run?.member?.kernel else {
-            return try await vm.clearCondition(Condition.sharedKernel, current: machine)
+            return try await vm.clearCondition(.sharedKernel, current: machine)
         }
         var names: [String] = []
         for id in kernel.record.members.map(\.machine) where id != vm.id {
@@ -43,7 +43,7 @@ struct KernelHook: PrestartHook, GuestConfigurationHook, ReconcileHook {
             names.isEmpty
             ? "it is alone in a VM that was set up for sharing"
             : "it shares its VM with \(names.sorted().joined(separator: ", "))"
-        try await vm.setCondition(Condition.sharedKernel, .yes, reason: kernel.id, message, current: machine)
+        try await vm.setCondition(.sharedKernel, .yes, reason: kernel.id, message, current: machine)
     }
 }
 

@@ -59,7 +59,7 @@ package struct BackupRequests: Sendable {
                 var machine = known
                 machine.status = status
                 guard let condition = machine.backupCondition(at: core.now()) else {
-                    return status.conditions.clear(Condition.backedUp)
+                    return status.conditions.clear(.backedUp)
                 }
                 status.conditions.set(condition)
             }

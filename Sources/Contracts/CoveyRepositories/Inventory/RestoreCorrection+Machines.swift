@@ -77,7 +77,7 @@ extension RestoreCorrection {
                 !copies(.replica, id).contains(where: { $0.node == replica.node })
             {
                 status.replica = nil
-                status.conditions.clear(Condition.replicated)
+                status.conditions.clear(.replicated)
             }
             let isKnown = machine.status.node.map(reported.contains) ?? true
             guard let copy = current(of: machine), let found = copy.item.machine,
@@ -90,7 +90,7 @@ extension RestoreCorrection {
             let hasMoved = copy.node != status.node || copy.item.generation != status.move?.number ?? 0
             if hasMoved {
                 (status.move, status.replica, status.standby) = (found.move, nil, nil)
-                for type in [Condition.scheduled, Condition.replicated, Condition.fenced] {
+                for type in [ConditionType.scheduled, ConditionType.replicated, ConditionType.fenced] {
                     status.conditions.clear(type)
                 }
                 if let request = machine.pendingMigration {
@@ -102,7 +102,7 @@ extension RestoreCorrection {
             if hasMoved || found.run > status.runGeneration || isSuspended && !status.phase.holdsNothing {
                 try await replaceRuns(of: loaded, by: copy, &status, &draft)
             }
-            status.conditions.clear(Condition.diskMissing)
+            status.conditions.clear(.diskMissing)
             if copy.node != status.node {
                 try await rebind(&loaded, &status, to: copy.node, keepsPorts: keepsPorts, "its newest data is", &draft)
             } else if machine.spec.isHighlyAvailable {
@@ -185,7 +185,7 @@ extension RestoreCorrection {
 
     private func markMissing(_ loaded: Loaded<VirtualMachine>, _ draft: inout Draft) async throws -> MachineStatus {
         var status = loaded.status
-        guard let node = status.node, !status.conditions.contains(where: { $0.type == Condition.diskMissing }) else {
+        guard let node = status.node, !status.conditions.contains(where: { $0.type == .diskMissing }) else {
             return status
         }
         let (error, now) = (CoveyError.dataMissing(.vm, loaded.record.name), core.now())
@@ -199,7 +199,7 @@ extension RestoreCorrection {
         (status.lastEnd, status.lastError, status.endedAt) = (.startFailed, error, now)
         (status.pid, status.suspended, status.forking, status.replica) = (nil, nil, nil, nil)
         status.conditions = [
-            Condition(type: Condition.diskMissing, state: .yes, reason: "Restored", message: error.message, since: now)
+            Condition(type: .diskMissing, state: .yes, reason: "Restored", message: error.message, since: now)
         ]
         return status
     }

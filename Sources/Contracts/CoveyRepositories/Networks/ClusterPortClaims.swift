@@ -82,8 +82,8 @@ package struct ClusterPortClaims: Sendable {
         let (id, status) = (machine.metadata.id, machine.status)
         let isUp = [.starting, .running, .paused, .unknown].contains(status.phase) && !machine.spec.deleting
         let isReady =
-            status.phase == .running && status.conditions.contains { $0.type == "Ready" && $0.state == .yes }
-            && !status.conditions.contains { $0.type == "Healthy" && $0.state == .no }
+            status.phase == .running && status.conditions.contains { $0.type == .ready && $0.state == .yes }
+            && !status.conditions.contains { $0.type == .healthy && $0.state == .no }
         let key = KeySpace.clusterPortBackend(id)
         let value = isUp ? try ClusterPortClaim.Backend.format.encode(.init(node: node, isReady: isReady)) : nil
         try await core.settle("publishing the cluster ports of vm \(machine.metadata.name)") {

@@ -144,7 +144,7 @@ package struct NodeRemoval: Sendable {
                     status.replica = nil
                     status.conditions.set(
                         Condition(
-                            type: Condition.replicated, state: .no, reason: "NodeRemoved",
+                            type: .replicated, state: .no, reason: "NodeRemoved",
                             message: "the node of its replica was removed", since: now))
                 }
             }

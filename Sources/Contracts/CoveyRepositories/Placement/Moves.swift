@@ -57,7 +57,7 @@ package struct Moves: Sendable {
             // Before `starting` no guest runs, and getting there takes a write that the node can no longer make.
             let diesInTime =
                 status.phase.holdsNothing || [.scheduled, .preparing].contains(status.phase)
-                || status.conditions.contains { $0.type == Condition.fenced && $0.state == .yes }
+                || status.conditions.contains { $0.type == .fenced && $0.state == .yes }
             return spec.wanted != .stopped && isWanted && diesInTime
         }
     }
@@ -200,10 +200,12 @@ package struct Moves: Sendable {
         status.replica = replica
         status.standby = replica?.node
         status.diskLayers = nil
-        for type in [Condition.scheduled, Condition.replicated, Condition.standby] { status.conditions.clear(type) }
+        for type in [ConditionType.scheduled, ConditionType.replicated, ConditionType.standby] {
+            status.conditions.clear(type)
+        }
         if incoming == nil {
             status.bootID = nil
-            status.conditions.clear(Condition.fenced)
+            status.conditions.clear(.fenced)
         }
         status.move = MachineMove(of: loaded.resource, at: core.now(), hasCopy: hasCopy, run: incoming?.generation)
         try await table.replace(loaded, status: status, &draft)

@@ -14,7 +14,7 @@ extension Placements {
         return try await write(machine, on: node, "binding") { loaded, standing, draft in
             guard standing.isQueued, loaded.record.node == nil || loaded.record.node == node else { return false }
             var status = loaded.status
-            status.conditions.clear(Condition.scheduled)
+            status.conditions.clear(.scheduled)
             status.trace = trace ?? status.trace
             if loaded.record.node == nil {
                 guard let ledger = standing.ledger, !ledger.node.spec.cordoned else {
@@ -67,7 +67,7 @@ extension Placements {
             var status = loaded.status
             status.conditions.set(
                 Condition(
-                    type: Condition.scheduled, state: .no, reason: Condition.preempted,
+                    type: .scheduled, state: .no, reason: Condition.preempted,
                     message: "it is being stopped for a VM of higher priority", since: core.now()))
             try await table.replace(loaded, status: status, &draft)
             try table.wake(loaded, &draft)
@@ -81,7 +81,7 @@ extension Placements {
         var status = machine.status
         if status.node == nil { status.phase = spec.wanted == .stopped ? .stopped : .pending }
         status.conditions.set(
-            Condition(type: Condition.scheduled, state: .no, reason: reason, message: message, since: now))
+            Condition(type: .scheduled, state: .no, reason: reason, message: message, since: now))
         guard status != machine.status else { return }
         try await core.settle("postponing vm \(machine.metadata.name)") { () async throws -> Void? in
             let loaded = try await table.load(machine.metadata.id)

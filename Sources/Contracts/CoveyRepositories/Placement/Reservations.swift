@@ -124,7 +124,7 @@ struct Reservations: Sendable {
                 status.phase = .pending
                 status.conditions.set(
                     Condition(
-                        type: Condition.scheduled, state: .no, reason: refusal.reason, message: refusal.message,
+                        type: .scheduled, state: .no, reason: refusal.reason, message: refusal.message,
                         since: core.now()))
                 try await table.replace(loaded, status: status, &draft)
                 try put(Reservation(loaded.resource, isRunning: false), on: node, &draft)
@@ -156,7 +156,7 @@ struct Reservations: Sendable {
             if rests, isQueued { draft.delete(KeySpace.pending(id)) }
             if rests, loaded.status.unscheduled != nil {
                 var status = loaded.status
-                status.conditions.clear(Condition.scheduled)
+                status.conditions.clear(.scheduled)
                 try await table.replace(loaded, status: status, &draft)
             }
             if draft.operations.isEmpty { return () }

@@ -72,7 +72,7 @@ package struct Takeovers: Sendable {
         draft.put(key, try Run.format.encode(run))
         try await moves.finishRuns(of: id, on: try machine.boundNode(), &draft)
         (status.migrated, status.runGeneration) = (MigrationOutcome(takeover.request), run.generation)
-        status.conditions.clear(Condition.fenced)
+        status.conditions.clear(.fenced)
         change(&status)
         let (from, to) = try await moves.rebind(
             &loaded, &status, attached, to: target, for: .migration, incoming: takeover.run, &draft)

@@ -31,7 +31,7 @@ extension ClusterView {
         for index in members.indices {
             (view.members[index].isPresent, view.members[index].reservations) = (true, [])
             view.members[index].node.spec.cordoned = false
-            view.members[index].node.status.conditions.clear(Condition.schedulable)
+            view.members[index].node.status.conditions.clear(.schedulable)
         }
         return view
     }

@@ -5,7 +5,7 @@ struct MachineExplanation: Encodable {
     /// So many of its events are told.
     private static let mostEvents = 5
     /// The conditions that are to hold; all others are there only while something is to be said.
-    private static let wished: Set<String> = ["Ready", "Healthy"]
+    private static let wished: Set<ConditionType> = [.ready, .healthy]
 
     let name: String
     let phase: MachinePhase
@@ -144,7 +144,7 @@ extension VirtualMachine {
         switch phase {
         case .pending, .scheduled, .preparing, .starting, .stopping, .deleting:
             return operation.map { "follow the progress: covey operation watch \($0.metadata.id)" }
-        case .running where status.conditions.contains { $0.type == Condition.diskFull }:
+        case .running where status.conditions.contains { $0.type == .diskFull }:
             return CoveyError.diskFullRemedy
         case .running: return isReady ? nil : "check the console log: covey logs --console \(name)"
         case .paused, .stopped: return finishedJobRemedy ?? phase.wayToRun(name)

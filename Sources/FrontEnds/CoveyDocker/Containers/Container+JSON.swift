@@ -82,12 +82,12 @@ extension Container {
         let details = JSONValue.fields([
             "Status": state, "Running": machine.isUp || state == "restarting", "Paused": machine.isPaused,
             "Restarting": state == "restarting", "Dead": false,
-            "OOMKilled": status.conditions.contains { $0.type == Condition.outOfMemory && $0.state == .yes },
+            "OOMKilled": status.conditions.contains { $0.type == .outOfMemory && $0.state == .yes },
             "Pid": Int(status.pid ?? 0), "ExitCode": machine.exitCode, "Error": status.lastError?.message ?? "",
             "StartedAt": status.startedAt?.description ?? never, "FinishedAt": status.endedAt?.description ?? never,
         ])
         guard let health else { return details }
-        let log = status.conditions.filter { $0.type == "Healthy" && $0.state != .unknown }.map {
+        let log = status.conditions.filter { $0.type == .healthy && $0.state != .unknown }.map {
             JSONValue.fields([
                 "Start": "\($0.since)", "End": "\($0.since)", "ExitCode": $0.state == .yes ? 0 : 1,
                 "Output": $0.message,

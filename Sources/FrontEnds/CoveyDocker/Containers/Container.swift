@@ -57,7 +57,7 @@ struct Container: Sendable {
     var health: String? {
         guard machine.spec.health != nil, machine.status.startedAt != nil else { return nil }
         guard machine.isUp else { return "unhealthy" }
-        return [.yes: "healthy", .no: "unhealthy"][machine.status.conditions.first { $0.type == "Healthy" }?.state]
+        return [.yes: "healthy", .no: "unhealthy"][machine.status.conditions.first { $0.type == .healthy }?.state]
             ?? "starting"
     }
 

@@ -79,7 +79,7 @@ extension Covey_V1_Condition {
     /// The message of a condition.
     package init(_ model: Condition) {
         self.init()
-        type = model.type
+        type = model.type.rawValue
         state = model.state.wire
         reason = model.reason
         message = model.message
@@ -91,7 +91,8 @@ extension Condition {
     /// The value of a message.
     package init(_ message: Covey_V1_Condition) throws(CoveyError) {
         self.init(
-            type: message.type, state: try State(wire: message.state, "condition.state"), reason: message.reason,
+            type: ConditionType(rawValue: message.type), state: try State(wire: message.state, "condition.state"),
+            reason: message.reason,
             message: message.message, since: try Timestamp(message.since))
     }
 }

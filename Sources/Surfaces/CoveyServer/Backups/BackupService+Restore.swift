@@ -95,6 +95,6 @@ extension BackupService {
 extension VirtualMachine {
     /// Whether its health check passes, if it has one.
     fileprivate var isHealthy: Bool {
-        spec.health == nil || status.conditions.contains { $0.type == "Healthy" && $0.state == .yes }
+        spec.health == nil || status.conditions.contains { $0.type == .healthy && $0.state == .yes }
     }
 }

@@ -247,14 +247,14 @@ struct ClusterService: Covey_V1_Cluster.SimpleServiceProtocol, APIService {
             "node \($0.metadata.name) shares the store but has not joined: run covey cluster join there"
         }
         for node in status.nodes {
-            guard let trouble = node.status.conditions.first(where: { $0.type == Condition.schedulable }) else {
+            guard let trouble = node.status.conditions.first(where: { $0.type == .schedulable }) else {
                 continue
             }
             found.append("node \(node.metadata.name) takes no new VMs: \(trouble.message)")
         }
         found += status.nodes.compactMap { Voters.obstacle(for: $0, among: status.nodes) }
         found += status.nodes.flatMap { node in
-            node.status.conditions.filter { $0.type == "NetworksReady" && $0.state == .no }
+            node.status.conditions.filter { $0.type == .networksReady && $0.state == .no }
                 .map { "node \(node.metadata.name): \($0.message)" }
         }
         let features = Set(status.nodes.flatMap(\.status.features))

@@ -175,7 +175,7 @@ struct Drain: Sendable {
         return try await context.listNodes().filter { other in
             other.metadata.id != id && other.isReady && !other.spec.cordoned && other.status.address != nil
                 && other.status.architecture == node.status.architecture
-                && !other.status.conditions.contains { $0.type == Condition.schedulable && $0.state == .no }
+                && !other.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
         }.sorted { rank($0) > rank($1) }
     }
 }

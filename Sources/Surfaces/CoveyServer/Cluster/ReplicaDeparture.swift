@@ -42,7 +42,7 @@ struct ReplicaDeparture: Sendable {
             guard vm.status.replica?.node == node else { return vm.status.replica?.node }
             try await context.requireMember(try vm.boundNode(), toMove: "the replica of vm \(name)")
             let failure = vm.status.conditions.first {
-                $0.type == Condition.replicated && ErrorCode(rawValue: $0.reason) != nil
+                $0.type == .replicated && ErrorCode(rawValue: $0.reason) != nil
             }
             if failure == nil, ![.pending, .unknown].contains(vm.status.phase) { lastProgress = context.elapsed() }
             guard context.elapsed() - lastProgress < Self.patience else {

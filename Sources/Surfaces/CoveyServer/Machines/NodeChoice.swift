@@ -50,7 +50,7 @@ struct NodeChoice: Sendable {
     func nodeForVolume() async throws -> NodeID {
         guard context.peers != nil else { return local }
         let own = try await repositories.nodes.get(local)
-        let isTroubled = own.status.conditions.contains { $0.type == Condition.schedulable && $0.state == .no }
+        let isTroubled = own.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
         guard own.spec.cordoned || isTroubled else { return local }
         return try await node(for: MachineSpec(image: "")) ?? local
     }

@@ -23,7 +23,7 @@ extension ServiceContext {
             shown.status.phase = .unknown
             shown.status.conditions.set(
                 Condition(
-                    type: "Ready", state: .unknown, reason: name == nil ? "Restored" : Condition.nodeSilent,
+                    type: .ready, state: .unknown, reason: name == nil ? "Restored" : Condition.nodeSilent,
                     message: "\(cause); the VM was last \(machine.status.phase.rawValue)",
                     since: machine.status.startedAt ?? machine.metadata.createdAt))
             return shown
@@ -44,19 +44,21 @@ extension ServiceContext {
                 silent.contains(node.metadata.id)
                 ? "it sends no heartbeats"
                 : node.spec.cordoned
-                    ? "it is cordoned" : node.status.conditions.first { $0.type == Condition.schedulable }?.message
-            if trouble == nil, let block = machine.failoverBlock { return (Condition.failoverBlocked, block.message) }
+                    ? "it is cordoned" : node.status.conditions.first { $0.type == .schedulable }?.message
+            if trouble == nil, let block = machine.failoverBlock {
+                return (ConditionType.failoverBlocked.rawValue, block.message)
+            }
             return trouble.map { ("NodeUnusable", "node \(node.metadata.name) has its replica, but \($0)") }
         }
         return machines.map { machine in
-            let state = machine.status.conditions.first { $0.type == Condition.replicated }?.state
+            let state = machine.status.conditions.first { $0.type == .replicated }?.state
             guard machine.spec.replicationInterval != nil, state != .no, let problem = problem(machine) else {
                 return machine
             }
             var shown = machine
             shown.status.conditions.set(
                 Condition(
-                    type: Condition.replicated, state: .no, reason: problem.reason, message: problem.message, since: now
+                    type: .replicated, state: .no, reason: problem.reason, message: problem.message, since: now
                 ))
             return shown
         }

@@ -23,7 +23,7 @@ struct ClusterMetrics {
                 "under_pressure",
                 "Whether the node takes no new VMs because of its disk, its memory or failing starts.",
                 { member in
-                    member.node.status.conditions.contains { $0.type == Condition.schedulable && $0.state == .no }
+                    member.node.status.conditions.contains { $0.type == .schedulable && $0.state == .no }
                         ? 1 : 0
                 }
             ),

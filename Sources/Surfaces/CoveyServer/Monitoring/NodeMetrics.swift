@@ -12,7 +12,7 @@ struct NodeMetrics {
         var build = MetricFamily("covey_build_info", .gauge, "The daemon's version.")
         build.add(1, ["version": context.settings.version.version])
         var problems = MetricFamily("covey_daemon_problem", .gauge, "A false condition of the daemon or its store.")
-        for type in Set(context.storeConditions().filter { $0.state == .no }.map(\.type)).sorted() {
+        for type in Set(context.storeConditions().filter { $0.state == .no }.map(\.type.rawValue)).sorted() {
             problems.add(1, ["condition": type])
         }
         var cpu = MetricFamily("covey_host_cpu_seconds_total", .counter, "The time in which the host's CPUs were busy.")

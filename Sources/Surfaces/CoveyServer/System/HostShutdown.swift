@@ -141,7 +141,7 @@ struct HostShutdown: Sendable {
     private func isSettled(_ machine: VirtualMachine) -> Bool {
         guard machine.status.phase.hasEnded else { return false }
         guard context.peers != nil, machine.spec.replicationInterval != nil, !machine.spec.deleting else { return true }
-        let reason = machine.status.conditions.first { $0.type == Condition.replicated }?.reason
+        let reason = machine.status.conditions.first { $0.type == .replicated }?.reason
         return machine.hasFinalReplica || machine.beginsAsCopy || reason.flatMap(ErrorCode.init) != nil
     }
 
@@ -164,7 +164,7 @@ struct HostShutdown: Sendable {
 
     private func refuseNewMachines() async throws {
         let condition = Condition(
-            type: Condition.schedulable, state: .no, reason: Node.shuttingDown, message: "its host is shutting down",
+            type: .schedulable, state: .no, reason: Node.shuttingDown, message: "its host is shutting down",
             since: repositories.now())
         try await repositories.nodes.updateStatus(local) { $0.conditions.set(condition) }
     }

@@ -27,13 +27,6 @@ extension MachineSpec {
     }
 }
 
-extension Condition {
-    /// Set while a VM runs in a shared kernel. Its reason is the kernel's id, and its message names the other members.
-    package static let sharedKernel = "SharedKernel"
-    /// Set if another VM wrote to one of its shared directories when it started.
-    package static let separateLocks = "SeparateLocks"
-}
-
 extension MachineStatus {
     /// Whether a VM's networks can be changed now. A running one gets interfaces as the members of a shared kernel do.
     package func allowsNetworkChange(of spec: MachineSpec) -> Bool {
@@ -42,7 +35,7 @@ extension MachineStatus {
     }
 
     /// See ``Condition/sharedKernel``.
-    package var sharedKernel: Condition? { conditions.first { $0.type == Condition.sharedKernel } }
+    package var sharedKernel: Condition? { conditions.first { $0.type == .sharedKernel } }
 }
 
 extension VirtualMachine {

@@ -57,25 +57,25 @@ final class DiskFullHook: MessageHook, PlanHook, ReconcileHook, RunObserver {
         case clear(isReady: Bool)
 
         func apply(to conditions: inout [Condition], at now: Timestamp) {
-            func set(_ type: String, _ state: Condition.State, _ reason: String, _ message: String) {
+            func set(_ type: ConditionType, _ state: Condition.State, _ reason: String, _ message: String) {
                 guard !conditions.contains(where: { $0.type == type && $0.reason == reason }) else { return }
                 conditions.set(Condition(type: type, state: state, reason: reason, message: message, since: now))
             }
             switch self {
             case .stalled:
                 let message = "the host's disk is full; the VM is paused, and resumes when there is space"
-                set(Condition.diskFull, .yes, "WritesWaiting", message)
-                set("Ready", .no, Condition.diskFull, message)
+                set(.diskFull, .yes, "WritesWaiting", message)
+                set(.ready, .no, ConditionType.diskFull.rawValue, message)
             case .full(let isReady), .clear(let isReady):
-                if conditions.contains(where: { $0.type == "Ready" && $0.reason == Condition.diskFull }) {
+                if conditions.contains(where: { $0.type == .ready && $0.reason == ConditionType.diskFull.rawValue }) {
                     if isReady {
-                        set("Ready", .yes, "Started", "the VM is ready")
+                        set(.ready, .yes, "Started", "the VM is ready")
                     } else {
-                        set("Ready", .no, "Starting", "not ready yet")
+                        set(.ready, .no, "Starting", "not ready yet")
                     }
                 }
-                guard case .full = self else { return conditions.clear(Condition.diskFull) }
-                set(Condition.diskFull, .yes, "NoSpace", "the host's disk is full; writes and output may have to wait")
+                guard case .full = self else { return conditions.clear(.diskFull) }
+                set(.diskFull, .yes, "NoSpace", "the host's disk is full; writes and output may have to wait")
             }
         }
     }

@@ -3,7 +3,7 @@ internal import CoveyRepositories
 
 /// Deletes a VM when its TTL expires, and warns beforehand.
 final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
-    private static let condition = "Expiring"
+    private static let condition = ConditionType.expiring
 
     private let vm: MachineContext
     /// Whether the deletion was refused in this turn.

@@ -25,7 +25,7 @@ final class HealthHook: RunObserver, MessageHook, PreplanHook, ReconcileHook {
         var isAgentSilent: Bool { check.map { missedHeartbeats >= $0.probe.failures } ?? false }
     }
 
-    private static let condition = "Healthy"
+    private static let condition = ConditionType.healthy
     /// Limits the writes that a guest can cause.
     private static let writeInterval = Duration.seconds(1)
     /// A busy emulated guest responds slowly.

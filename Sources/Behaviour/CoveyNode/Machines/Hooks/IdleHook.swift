@@ -68,7 +68,7 @@ final class IdleHook: RunObserver, ReconcileHook {
 
     private func stop(_ machine: VirtualMachine, _ limit: Duration) async throws {
         try await vm.setCondition(
-            "Idle", .yes, reason: "Unused", "stopped after being idle for \(limit.text)", current: machine)
+            .idle, .yes, reason: "Unused", "stopped after being idle for \(limit.text)", current: machine)
         try vm.faults.reach("idle.recorded")
         try await vm.store.updateSpec { spec in
             guard spec.wanted != .stopped, let current = spec.idleStopMilliseconds, .milliseconds(current) <= limit

@@ -101,14 +101,14 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
     func handle(_ message: any WorkerMessage) async throws {
         if let failed = message as? WatchFailed {
             let text = "the guest is not told of the host's changes: \(failed.reason)"
-            try await vm.setCondition(Condition.shareEvents, .no, reason: "NotWatched", text)
+            try await vm.setCondition(.shareEvents, .no, reason: "NotWatched", text)
         }
         guard let exited = message as? ServerExited, vm.run?.state.isGoingDown == false else { return }
         lost.append(exited.mount)
         let names = lost.sorted { $0.tag < $1.tag }.map { "\($0.hostPath) at \($0.path)" }.joined(separator: ", ")
         vm.logger.error("shared directory lost", metadata: ["folders": "\(names)"])
         try await vm.setCondition(
-            Condition.shares, .no, reason: "ShareLost",
+            .shares, .no, reason: "ShareLost",
             "the process serving \(names) has exited: access from the guest blocks until the VM is restarted")
     }
 
@@ -117,9 +117,4 @@ final class SharesHook: PrestartHook, GuestConfigurationHook, RunObserver, Messa
         if handle.process.pid == 0 || handle.helpers != nil { try await servers.stop(vm.id, handle.runGeneration) }
         try vm.faults.reach("clean.destroyed")
     }
-}
-
-extension Condition {
-    /// Says why a running VM gets no file events from one of its shares.
-    static let shareEvents = "ShareEvents"
 }

@@ -5,7 +5,7 @@ internal import Logging
 
 /// Requests scheduled snapshots, and removes those beyond the retention count that no pool or task uses.
 final class SnapshotScheduleHook: ReconcileHook {
-    private static let condition = "SnapshotsFail"
+    private static let condition = ConditionType.snapshotsFail
     private static let retryDelay = Duration.seconds(300)
 
     private let vm: MachineContext

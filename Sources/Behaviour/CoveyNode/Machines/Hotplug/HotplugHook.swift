@@ -18,7 +18,7 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
         var problems: [String: String] = [:]
     }
 
-    private static let condition = "RestartNeeded"
+    private static let condition = ConditionType.restartNeeded
 
     private let vm: MachineContext
     private let volumes: VolumeDisks
@@ -207,7 +207,7 @@ final class HotplugHook: RunObserver, MessageHook, ReconcileHook {
     /// The condition is stored first, so that a client that waits for the detach finds the reason.
     private func cancelDetach(_ volume: VolumeID, _ name: String, _ reason: String) async throws {
         try await vm.setCondition(
-            Condition.volumeKept, .yes, reason: "NotUnplugged", "volume \(name) stays attached: \(reason)")
+            .volumeKept, .yes, reason: "NotUnplugged", "volume \(name) stays attached: \(reason)")
         try await vm.store.updateSpec { spec in
             for index in spec.volumes.indices where spec.volumes[index].volumeID == volume {
                 spec.volumes[index].leaving = false

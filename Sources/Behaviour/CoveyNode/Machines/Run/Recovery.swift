@@ -143,7 +143,7 @@ struct Recovery {
             if status.phase == .preparing || status.phase == .stopping { status.phase = .unknown }
             if status.phase == .starting { try status.move(to: .running) }
             try status.move(to: isPaused ? .paused : .running)
-            status.conditions.clear("Handle")
+            status.conditions.clear(.handle)
         }
         vm.logger.info("adopted", metadata: ["pid": "\(vmm.handle.process.pid)"])
         return isPaused
@@ -226,7 +226,7 @@ struct Recovery {
         vm.logger.warning("VM quarantined", metadata: ["reason": "\(message)"])
         try await vm.store.updateStatus { [now = vm.clock.now()] status in
             if status.phase != .deleting { status.phase = .unknown }
-            status.conditions.set(Condition(type: "Handle", state: .no, reason: reason, message: message, since: now))
+            status.conditions.set(Condition(type: .handle, state: .no, reason: reason, message: message, since: now))
         }
     }
 }

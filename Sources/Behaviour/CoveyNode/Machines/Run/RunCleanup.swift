@@ -171,7 +171,7 @@ final class RunCleanup {
             case .vmmDied where ended.isFenced: status.lastError = .fenced
             case .vmmDied: status.lastError = CoveyError(.failure, "the VMM \(ended.exit.summary)")
             case .unhealthy:
-                let reason = status.conditions.first { $0.type == "Healthy" && $0.state == .no }?.message
+                let reason = status.conditions.first { $0.type == .healthy && $0.state == .no }?.message
                 status.lastError = CoveyError(
                     .failure, "health check failed: \(reason ?? "no reason reported")",
                     remedy: "review the --health check: covey vm inspect")
@@ -179,8 +179,8 @@ final class RunCleanup {
                 status.lastError = nil
             }
             for type in [
-                "Healthy", "Ready", "GuestReachable", "Handle", "RestartNeeded", Condition.shares,
-                Condition.shareEvents, Condition.separateLocks,
+                .healthy, .ready, .guestReachable, .handle, .restartNeeded, ConditionType.shares,
+                ConditionType.shareEvents, ConditionType.separateLocks,
             ] {
                 status.conditions.clear(type)
             }

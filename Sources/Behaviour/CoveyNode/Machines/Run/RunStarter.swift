@@ -176,8 +176,8 @@ final class RunStarter {
             status.endedAt = nil
             status.timeline = []
             let stale = [
-                "GuestReachable", "Handle", "RestartNeeded", Condition.volumeKept, Condition.shares, "Idle",
-                Condition.outOfMemory, "Healthy", Condition.separateLocks, Condition.shareEvents,
+                .guestReachable, .handle, .restartNeeded, ConditionType.volumeKept, ConditionType.shares, .idle,
+                ConditionType.outOfMemory, .healthy, ConditionType.separateLocks, ConditionType.shareEvents,
             ]
             for type in stale { status.conditions.clear(type) }
         }
@@ -260,7 +260,7 @@ final class RunStarter {
             status.startedAt = now
             status.conditions.set(
                 Condition(
-                    type: "Ready", state: .no, reason: "Booting", message: "waiting for the guest agent", since: now))
+                    type: .ready, state: .no, reason: "Booting", message: "waiting for the guest agent", since: now))
         }
     }
 

@@ -103,11 +103,11 @@ final class RunSupervisor {
             }
         case .loadRecord(let isReady):
             let machine = try await vm.store.current()
-            let wasReady = machine.status.condition("Ready")?.state == .yes
+            let wasReady = machine.status.condition(.ready)?.state == .yes
             try await send(
                 .recordLoaded(isReady: isReady, wasReady: wasReady, waitingFor: machine.spec.waitingFor), to: run)
         case .storeStarting(let message): try await storeReadiness(.no, reason: "Starting", message, run)
-        case .storeProbeFailure(let message): try await vm.setCondition("Ready", .no, reason: "ProbeFails", message)
+        case .storeProbeFailure(let message): try await vm.setCondition(.ready, .no, reason: "ProbeFails", message)
         case .storeReady(let stages):
             do { try await storeReadiness(.yes, reason: "Started", "the VM is ready", run, stages: stages) } catch {
                 run.note(.readyNotStored)
@@ -134,13 +134,13 @@ final class RunSupervisor {
     private func storeReadiness(
         _ state: Condition.State, reason: String, _ message: String, _ run: ActiveRun, stages: [TimelineStage] = []
     ) async throws {
-        let condition = Condition(type: "Ready", state: state, reason: reason, message: message, since: vm.clock.now())
+        let condition = Condition(type: .ready, state: state, reason: reason, message: message, since: vm.clock.now())
         let trace = Mutex(String?.none)
         let machine = try await vm.store.updateStatus { [version = run.state.agentVersion] status in
             if state == .yes, let parent = status.trace.take() { trace.withLock { $0 = parent } }
             status.agentVersion = version
             status.conditions.set(condition)
-            status.conditions.clear("GuestReachable")
+            status.conditions.clear(.guestReachable)
             status.timeline += stages
         }
         if !stages.isEmpty { machine.reportStart(endedAt: condition.since, parent: trace.withLock { $0 }) }
@@ -150,15 +150,15 @@ final class RunSupervisor {
     /// Records the first OOM kill of a run; later ones would let a guest flood the store.
     private func storeOOMKill(_ message: String) async throws {
         try await vm.store.updateStatus { [now = vm.clock.now()] status in
-            guard status.condition(Condition.outOfMemory) == nil else { return }
+            guard status.condition(.outOfMemory) == nil else { return }
             status.conditions.set(
-                Condition(type: Condition.outOfMemory, state: .yes, reason: "OOMKilled", message: message, since: now))
+                Condition(type: .outOfMemory, state: .yes, reason: "OOMKilled", message: message, since: now))
         }
     }
 
     private func storeUnreachable(_ error: CoveyError) async throws {
         vm.logger.warning("guest agent not reachable", metadata: ["error": "\(error)"])
-        try await vm.setCondition("GuestReachable", .no, reason: error.code.rawValue, error.description)
+        try await vm.setCondition(.guestReachable, .no, reason: error.code.rawValue, error.description)
     }
 
     // MARK: Sessions
@@ -246,7 +246,7 @@ final class RunSupervisor {
         }
         if machine.status.needsIdentity { try await vm.store.updateStatus { $0.needsIdentity = false } }
         guard hello.configured else { return }
-        try await vm.clearCondition("GuestReachable", current: machine)
+        try await vm.clearCondition(.guestReachable, current: machine)
         run.repeatShutdown(on: vm)
     }
 

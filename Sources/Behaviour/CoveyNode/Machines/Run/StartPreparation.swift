@@ -100,7 +100,7 @@ final class StartPreparation {
             try await layers.share(origin.template, with: vm.id, over: image)
         }
         try await disks.checkNotLost(of: machine, over: image)
-        try await vm.clearCondition(Condition.diskMissing, current: machine)
+        try await vm.clearCondition(.diskMissing, current: machine)
         var depth = try await merge.shortenDisk()
         // Restored memory knows the disk at its current size.
         let disk = try await disks.provide(

@@ -36,7 +36,7 @@ extension VirtualMachine {
     /// What is known of its health while it runs, as ` (healthy)`; empty where nothing is asked.
     fileprivate var health: String {
         guard status.phase == .running, spec.health != nil,
-            let condition = status.conditions.first(where: { $0.type == "Healthy" })
+            let condition = status.conditions.first(where: { $0.type == .healthy })
         else { return "" }
         switch condition.state {
         case .yes: return " (healthy)"

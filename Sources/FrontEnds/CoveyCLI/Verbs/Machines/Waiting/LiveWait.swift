@@ -16,7 +16,7 @@ struct LiveWait: Sendable {
         let seen = try await settled(client, machine, volumes)
         let name = machine.metadata.name
         for mount in seen?.spec.volumes ?? [] where volumes.contains(mount.volume[...]) && !mount.leaving {
-            let why = seen?.status.conditions.first { $0.type == Condition.volumeKept }?.message
+            let why = seen?.status.conditions.first { $0.type == .volumeKept }?.message
             throw CoveyError(
                 .conflict, "vm \(name): \(why ?? "volume \(mount.volume) is in use")",
                 remedy: "stop the processes that use it, or stop the VM: covey vm stop \(name)",
@@ -24,7 +24,7 @@ struct LiveWait: Sendable {
         }
         guard !quiet else { return }
         let late = Set(live.map(\.field)).intersection(seen?.awaitingRestart ?? [])
-        let said = seen?.status.conditions.first { $0.type == "RestartNeeded" }?.message
+        let said = seen?.status.conditions.first { $0.type == .restartNeeded }?.message
         if let said, !late.isEmpty { Standard.error("covey: vm \(name): \(said)\n") }
         if seen == nil {
             Standard.error("covey: vm \(name): the node has not applied the change yet (see covey vm inspect)\n")

@@ -59,7 +59,7 @@ struct MachineWait: Sendable {
             }
             guard phase == .running else { return false }
             guard goal == .ready else { return true }
-            let ready = machine.status.conditions.first { $0.type == "Ready" }
+            let ready = machine.status.conditions.first { $0.type == .ready }
             return ready.map { $0.state == .yes } ?? machine.status.timeline.contains { $0.stage == "ready" }
         }
     }
