@@ -72,7 +72,7 @@ struct ExecRelay: Sendable {
                 try await output(.stderr(Array("covey: \(count) bytes of output were lost\n".utf8)))
             }
         case .exit(let code):
-            try await output(.exited(channel.exit(code)))
+            try await output(.exited(channel.exit(code, at: entry.time)))
         }
     }
 

@@ -69,7 +69,6 @@ actor Sandboxes {
         return try await add { name, ttl in
             var request = settings.machine
             (request.name, request.ttl, request.labels) = (name, ttl, ["covey.mcp": "true"])
-            (request.runtimeOptions.noCommand, request.imageHealth) = (true, .removal)
             var steps = RunSteps()
             steps.importsKernel = true
             return try await client.machines.create(request, steps: steps)
@@ -80,7 +79,7 @@ actor Sandboxes {
         let id = try machine(source).metadata.id
         return try await add { [client] name, ttl in
             try await client.machines.inTurn(id) {
-                try await client.machines.fork("\(id)", as: name, ttl: ttl).mutation
+                try await client.machines.fork("\(id)", as: name, ttl: ttl, ttlFromStart: true).mutation
             }
         }
     }
@@ -134,15 +133,14 @@ actor Sandboxes {
         while true {
             // Three renewals in a row may fail, as while the daemon restarts.
             try await Task.sleep(for: settings.lease / 5)
-            for name in machines.keys { _ = try? await renew(find(name).vm) }
+            for name in machines.keys { try? await renew(find(name).vm) }
         }
     }
 
-    @discardableResult
-    private func renew(_ vm: String) async throws -> VirtualMachine {
+    private func renew(_ vm: String) async throws {
         var change = MachineChange()
         change.life.expiry = .after(settings.lease)
-        return try await client.machines.update(vm, change)
+        _ = try await client.machines.update(vm, change)
     }
 
     private func remove(_ vm: String) async throws {
@@ -162,8 +160,8 @@ actor Sandboxes {
         pending.insert(name)
         defer { pending.remove(name) }
         do {
-            try await client.operations.complete(request(name, max(settings.lease, .seconds(120))))
-            machines[name] = try await renew(name)
+            try await client.operations.complete(request(name, settings.lease))
+            machines[name] = try await client.machines.get(name)
         } catch {
             await Task { try? await remove(name) }.value
             throw error

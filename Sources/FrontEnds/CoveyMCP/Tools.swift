@@ -83,7 +83,7 @@ extension Tool {
         let program = try Program(
             arguments: ["sh", "-c", shell, arguments.text("command") ?? ""], workingDirectory: arguments.text("cwd"),
             user: user)
-        let (output, began) = (Guarded((standard: BoundedText(), error: BoundedText())), ContinuousClock.now)
+        let output = Guarded((standard: BoundedText(), error: BoundedText()))
         // The guest keeps the timeout, unless the command has broken it.
         let exit = try await withDeadline(.seconds(seconds + 30), "waiting for the command") {
             try await sandboxes.client.execs.runOrKill(
@@ -96,7 +96,7 @@ extension Tool {
         let (standard, error) = output.use { ($0.standard.text, $0.error.text) }
         return .fields([
             "exit_code": exit.map { Int($0.code) }, "stdout": standard, "stderr": error,
-            "timed_out": exit?.signal == 9 && began + .seconds(seconds) <= .now,
+            "timed_out": exit?.timedOut == true,
         ])
     }
 

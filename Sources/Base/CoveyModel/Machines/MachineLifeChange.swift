@@ -38,6 +38,7 @@ package struct MachineLifeChange: Hashable, Sendable {
     /// Applies it, once it is resolved. Errors: ``ErrorCode/invalid`` for what no machine can have.
     package func apply(to spec: inout MachineSpec) throws(CoveyError) {
         if let health { spec.health = try health.applied(to: spec.health) }
+        if expiry != nil, let pending = spec.pendingTTL.take() { spec.onExpiry = pending.action }
         switch expiry {
         case nil: break
         case .never: spec.expiresAt = nil
@@ -51,7 +52,10 @@ package struct MachineLifeChange: Hashable, Sendable {
         }
         if let startAtBoot { spec.startAtBoot = startAtBoot }
         if let onHostShutdown { spec.onHostShutdown = onHostShutdown }
-        if let onExpiry { spec.onExpiry = onExpiry }
+        if let onExpiry {
+            spec.onExpiry = onExpiry
+            spec.pendingTTL?.action = onExpiry
+        }
         availability.apply(to: &spec)
         if !availability.isEmpty { try spec.checkAvailability() }
     }

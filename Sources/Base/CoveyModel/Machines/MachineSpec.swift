@@ -82,6 +82,8 @@ package struct MachineSpec: Hashable, Codable, Sendable {
     package var health: HealthCheck?
     /// When the daemon deletes it; nil is never.
     package var expiresAt: Timestamp?
+    /// Replaces ``expiresAt`` when it next runs.
+    package var pendingTTL: PendingTTL?
     /// Idle time after which the daemon stops it; nil is never.
     package var idleStopMilliseconds: Int64?
     /// Whether it starts at every host boot.
@@ -248,6 +250,8 @@ package struct MachineRequest: Hashable, Sendable {
     package var runtime: RuntimeOptions?
     /// Time from creation to deletion; nil is never.
     package var ttl: Duration?
+    /// Whether ``ttl`` counts from when the VM runs.
+    package var ttlFromStart = false
     /// Idle time after which the daemon stops it; nil is never.
     package var idleStop: Duration?
     /// Whether it starts at every host boot.
@@ -320,6 +324,7 @@ extension MachineSpec {
         health = request.health
         startAtBoot = request.startAtBoot
         (onHostShutdown, onExpiry) = (request.onHostShutdown, request.onExpiry)
+        if request.ttlFromStart { pendingTTL = request.ttl.map { PendingTTL($0, action: request.onExpiry) } }
         networks = request.networks ?? []
         description = request.description.flatMap { $0.isEmpty ? nil : $0 }
         runtime = request.runtime?.unlessDefault

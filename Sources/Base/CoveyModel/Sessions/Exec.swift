@@ -30,6 +30,8 @@ package struct ExecExit: Hashable, Codable, Sendable {
     package var code: Int32
     /// The signal that ended it.
     package var signal: Int32?
+    /// Whether it was killed at the end of its timeout.
+    @FalseWhenAbsent package var timedOut = false
 
     /// Makes an end.
     package init(code: Int32, signal: Int32? = nil) {

@@ -49,6 +49,7 @@ package struct MachineClone: Hashable, Sendable {
         spec.hold = nil
         spec.placement = spec.placement?.inherited
         spec.expiresAt = nil
+        spec.pendingTTL = nil
         spec.source = MachineSource(machine: source.metadata.id, name: name)
         spec.networks = source.spec.networks.map {
             NetworkAttachment(network: $0.network, networkID: $0.networkID)

@@ -15,6 +15,8 @@ package struct ForkRequest: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var isSnapshot: Bool
     /// The time to live of each copy.
     package var ttlMilliseconds: Int64?
+    /// Whether that counts from when the copy runs.
+    @FalseWhenAbsent package var ttlFromStart = false
 
     /// Asks for copies.
     package init(template: TemplateID, names: [String]) {
@@ -167,6 +169,9 @@ extension MachineSpec {
         spec.wanted = .running
         spec.startRequest = 1
         spec.files = []
+        if request.ttlFromStart, let ttl = request.ttlMilliseconds {
+            spec.pendingTTL = PendingTTL(.milliseconds(ttl), action: spec.onExpiry)
+        }
         spec.shares = source.spec.shares.filter(\.mayBeCopied)
         return spec
     }

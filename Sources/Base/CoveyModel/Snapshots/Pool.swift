@@ -79,6 +79,8 @@ package struct PoolClaim: Hashable, Sendable {
     package var environment: [String: String] = [:]
     /// How long after the claim the VM is deleted; nil is never.
     package var ttl: Duration?
+    /// Whether ``ttl`` counts from when the VM runs.
+    package var ttlFromStart = false
     /// Replaces the snapshot's egress policy.
     package var egress: EgressPolicy?
     /// See ``MachineSpec/commandExec``.
@@ -98,6 +100,7 @@ package struct PoolClaim: Hashable, Sendable {
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
         spec.onExpiry = onExpiry
+        spec.pendingTTL = ttlFromStart ? ttl.map { PendingTTL($0, action: onExpiry) } : nil
         if isolated {
             spec.runtime = spec.runtime ?? RuntimeOptions()
             spec.runtime?.isolated = true

@@ -160,8 +160,12 @@ package final class ExecChannel: Sendable {
     package var pid: Int32? { state.withLock { $0.pid } }
 
     /// The journal keeps only a code. One above 128 stands for a signal, unless the guest has said otherwise.
-    package func exit(_ code: Int32) -> ExecExit {
-        ExecExit(code: code, signal: code > 128 && !state.withLock { $0.hasExitedItself } ? code - 128 : nil)
+    package func exit(_ code: Int32, at time: Timestamp) async throws -> ExecExit {
+        var exit = ExecExit(code: code, signal: code > 128 && !state.withLock { $0.hasExitedItself } ? code - 128 : nil)
+        if exit.signal == 9, let deadline = try await pool.run({ [journal] in try journal.subject()?.deadline }) {
+            exit.timedOut = deadline <= time
+        }
+        return exit
     }
 
     /// Whether it was ever attached to.

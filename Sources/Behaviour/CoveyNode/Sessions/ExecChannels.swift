@@ -38,9 +38,12 @@ package final class ExecChannels: Sendable {
 
     /// Records what an exec runs, and returns the ids of all the VM's recorded execs.
     @discardableResult
-    func describe(_ machine: MachineID, _ exec: String, as program: Program) async throws -> [String] {
+    func describe(_ machine: MachineID, _ exec: String, as program: Program, timeout: Duration? = nil) async throws
+        -> [String]
+    {
         let subject = Journal.Subject(
-            arguments: program.arguments, startedAt: clock.now(), user: program.user, terminal: program.terminal)
+            arguments: program.arguments, startedAt: clock.now(), user: program.user, terminal: program.terminal,
+            deadline: timeout.map { clock.now().advanced(by: $0) })
         return try await pool.run { [layout] in
             try Journal(folder: layout.journal(machine, exec: exec)).describe(subject)
             return try layout.recordedExecs(machine)

@@ -111,6 +111,8 @@ package final class Journal: Sendable {
         package var user: String?
         /// Whether it has a terminal.
         package var terminal = false
+        /// When its timeout ends.
+        package var deadline: Timestamp?
     }
 
     /// Notes what is recorded.
@@ -119,7 +121,8 @@ package final class Journal: Sendable {
         // Before the first program's name: the time, and what else is known, which older records lack.
         let terminal = subject.terminal ? ",tty" : ""
         let user = subject.user.map { ",user=\($0)" } ?? ""
-        let words = ["\(subject.startedAt.milliseconds)\(terminal)\(user)"] + subject.arguments
+        let deadline = subject.deadline.map { ",deadline=\($0.milliseconds)" } ?? ""
+        let words = ["\(subject.startedAt.milliseconds)\(deadline)\(terminal)\(user)"] + subject.arguments
         let file = try openFile("\(folder)/subject", [.writeOnly, .create, .truncate])
         try writeAll(file.raw, Array(words.joined(separator: "\0").utf8))
     }
@@ -132,9 +135,10 @@ package final class Journal: Sendable {
         let facts = words.first?.split(separator: ",").map { String($0) } ?? []
         guard let time = facts.first.flatMap({ Int64($0) }) else { return nil }
         let user = facts.first { $0.hasPrefix("user=") }.map { String($0.dropFirst(5)) }
+        let deadline = facts.first { $0.hasPrefix("deadline=") }.flatMap { Int64($0.dropFirst(9)) }
         return Subject(
             arguments: Array(words.dropFirst()), startedAt: Timestamp(milliseconds: time), user: user,
-            terminal: facts.contains("tty"))
+            terminal: facts.contains("tty"), deadline: deadline.map { Timestamp(milliseconds: $0) })
     }
 
     /// Whether anything was ever recorded.

@@ -26,7 +26,8 @@ extension NodeAgent {
         if request.timeout != nil || request.isLogin, !session.hello.abilities.contains(.sandboxes) {
             throw CoveyError.agentTooOld(to: "run a command with a timeout or as a login")
         }
-        try await channels.prune(channels.describe(machine, request.id, as: request.program), of: machine)
+        try await channels.prune(
+            channels.describe(machine, request.id, as: request.program, timeout: request.timeout), of: machine)
         var request = request
         request.program.environment.merge(worker.vm.run?.environment ?? [:]) { own, _ in own }
         let stream: any GuestExecStream

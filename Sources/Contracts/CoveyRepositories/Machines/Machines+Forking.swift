@@ -15,7 +15,8 @@ extension Machines {
     ///   ``ErrorCode/invalid`` for names that are too long; ``ErrorCode/exhausted`` where the node has no room for so many
     ///   machines, or a network too few addresses.
     package func fork(
-        _ id: MachineID, _ names: ForkNames, drivers: [DriverName], ttl: Duration? = nil, requestID: String
+        _ id: MachineID, _ names: ForkNames, drivers: [DriverName], ttl: Duration? = nil, ttlFromStart: Bool = false,
+        requestID: String
     ) async throws -> (machine: VirtualMachine, operation: Operation?) {
         try Request.check(requestID)
         let kind = OperationKind.forkMachine
@@ -36,6 +37,7 @@ extension Machines {
             try await checkRoom(for: chosen.count, like: loaded)
             loaded.record.spec.fork = ForkRequest(template: template, names: chosen)
             loaded.record.spec.fork?.ttlMilliseconds = ttl?.wholeMilliseconds
+            loaded.record.spec.fork?.ttlFromStart = ttlFromStart
             var draft = Draft()
             try table.change(&loaded, &draft)
             draft.expect(loaded.statusEntry)

@@ -36,7 +36,7 @@ extension Machines {
             id: core.ids.next(VirtualMachine.self), name: name, tenant: tenant.description, labels: labels,
             createdAt: core.now())
         var spec = spec
-        if let ttl { spec.expiresAt = metadata.createdAt.advanced(by: ttl) }
+        if let ttl { spec.setTTL(ttl, at: metadata.createdAt) }
         var status = MachineStatus()
         status.node = node
         return VirtualMachine(metadata: metadata, spec: spec, status: status)

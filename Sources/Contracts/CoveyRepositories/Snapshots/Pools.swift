@@ -145,7 +145,7 @@ package struct Pools: ResourceRepository {
             guard loaded.resource.isReadyInPool(boot: boot), !loaded.record.spec.deleting else { return nil }
             loaded.record.spec.pool = nil
             claim.apply(to: &loaded.record.spec)
-            if let ttl = claim.ttl { loaded.record.spec.expiresAt = core.now().advanced(by: ttl) }
+            if let ttl = claim.ttl { loaded.record.spec.setTTL(ttl, at: core.now()) }
             loaded.record.spec.wantStart(cold: false)
             loaded.record.labels[Pool.label] = nil
             loaded.record.labels.merge(claim.labels) { $1 }

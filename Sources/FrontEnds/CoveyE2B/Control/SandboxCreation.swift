@@ -18,7 +18,9 @@ struct SandboxCreation {
         encoder.outputFormatting = .sortedKeys
         claim.annotations = [Sandbox.annotation: String(decoding: try encoder.encode(options), as: UTF8.self)]
         (claim.labels, claim.environment) = ([Sandbox.label: "true"], try body.pairs("envVars"))
-        (claim.ttl, claim.onExpiry) = (Sandbox.provisional(try body.timeout()), options.onExpiry)
+        claim.ttl = try body.timeout()
+        claim.ttlFromStart = true
+        claim.onExpiry = options.onExpiry
         claim.isolated = true
         claim.egress = try NetworkRules.policy(
             body.object("network"), allowsInternet: body.flag("allow_internet_access", default: true))
@@ -28,7 +30,6 @@ struct SandboxCreation {
         guard let sandbox = try await Sandbox(client.operations.complete(request()), client) else {
             throw CoveyError(.conflict, "sandbox \(id) has been deleted")
         }
-        if sandbox.isRunning { try await sandbox.begin(body.timeout()) }
         return sandbox
     }
 

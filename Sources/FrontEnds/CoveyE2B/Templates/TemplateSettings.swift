@@ -30,13 +30,5 @@ struct TemplateSettings: Codable, Equatable, Sendable {
     }
 
     /// A sandbox's VM, without its name and lifetime.
-    func request(image: String) -> MachineRequest {
-        var vm = MachineRequest(image: image)
-        vm.cpus = cpus
-        vm.memory = memory ?? .mebibytes(512)
-        vm.runtimeOptions.noCommand = true
-        vm.runtimeOptions.isolated = true
-        vm.imageHealth = .removal
-        return vm
-    }
+    func request(image: String) -> MachineRequest { .sandbox(image: image, cpus: cpus, memory: memory) }
 }

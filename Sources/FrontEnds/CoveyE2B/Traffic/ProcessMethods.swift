@@ -47,7 +47,7 @@ struct ProcessMethods: Sendable {
             environment: sandbox.variables.merging(process.pairs("envs")) { $1 },
             workingDirectory: process.text("cwd"), user: user, terminal: size != nil,
             standardInput: size != nil || request.flag("stdin", default: true))
-        let (options, began) = (ExecOptions(timeout: call.timeout, follows: true, isLogin: true), ContinuousClock.now)
+        let options = ExecOptions(timeout: call.timeout, follows: true, isLogin: true)
         let hasStarted = Guarded(false)
         try await call.stream(keepalive: Self.keepalive) {
             _ = try await execs.run(sandbox.vm, program, detach: true, size: size, options: options) { output in
@@ -58,7 +58,7 @@ struct ProcessMethods: Sendable {
                 case .stderr(let reason) where !hasStarted.use({ $0 }):
                     throw CoveyError(
                         .invalid, String(decoding: reason.dropFirst("covey: ".count).dropLast(), as: UTF8.self))
-                case .exited(let exit) where exit.signal == 9 && options.timeout.map { began + $0 <= .now } == true:
+                case .exited(let exit) where exit.timedOut:
                     throw CoveyError(.deadline, "the command timed out")
                 default: try await report(output, terminal: program.terminal)
                 }

@@ -63,6 +63,7 @@ extension Covey_V1_ExecResponse {
         case .exited(let exit):
             exited = .with {
                 $0.code = exit.code
+                $0.timedOut = exit.timedOut
                 if let signal = exit.signal { $0.signal = signal }
             }
         }
@@ -78,7 +79,9 @@ extension ExecOutput {
         case .stderr(let data): self = .stderr([UInt8](data))
         case .caughtUp: self = .caughtUp
         case .exited(let exit):
-            self = .exited(ExecExit(code: exit.code, signal: exit.hasSignal ? exit.signal : nil))
+            var model = ExecExit(code: exit.code, signal: exit.hasSignal ? exit.signal : nil)
+            model.timedOut = exit.timedOut
+            self = .exited(model)
         case nil: throw CoveyError(.invalid, "empty or unknown exec output message")
         }
     }

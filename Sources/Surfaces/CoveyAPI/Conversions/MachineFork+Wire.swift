@@ -27,6 +27,7 @@ extension Covey_V1_MachineFork {
         template = model.template.description
         names = model.names
         isSnapshot = model.isSnapshot
+        ttlFromStart = model.ttlFromStart
         if let ttl = model.ttlMilliseconds { ttlMilliseconds = ttl }
     }
 }
@@ -36,6 +37,7 @@ extension ForkRequest {
     package init(_ message: Covey_V1_MachineFork) throws(CoveyError) {
         self.init(template: try TemplateID(wire: message.template, "spec.fork.template"), names: message.names)
         isSnapshot = message.isSnapshot
+        ttlFromStart = message.ttlFromStart
         if message.hasTtlMilliseconds { ttlMilliseconds = message.ttlMilliseconds }
     }
 }

@@ -70,6 +70,10 @@ extension Covey_V1_MachineSpec {
         startsCold = model.startsCold
         onHostShutdown = model.onHostShutdown.wire
         onExpiry = model.onExpiry.wire
+        if let pending = model.pendingTTL {
+            pendingTtl.milliseconds = pending.milliseconds
+            pendingTtl.action = pending.action.wire
+        }
         if let hold = model.hold {
             self.hold.boot = hold.boot
             self.hold.graceMilliseconds = hold.graceMilliseconds
@@ -140,6 +144,11 @@ extension MachineSpec {
         startsCold = message.startsCold
         onHostShutdown = try HostShutdownAction.optional(message.onHostShutdown, "spec.on_host_shutdown")
         onExpiry = try ExpiryAction.optional(message.onExpiry, "spec.on_expiry")
+        if message.hasPendingTtl {
+            pendingTTL = PendingTTL(
+                .milliseconds(message.pendingTtl.milliseconds),
+                action: try ExpiryAction.optional(message.pendingTtl.action, "spec.pending_ttl.action"))
+        }
         if message.hasHold {
             hold = HostHold(boot: message.hold.boot, grace: .milliseconds(message.hold.graceMilliseconds))
         }
@@ -187,6 +196,7 @@ extension Covey_V1_CreateVirtualMachineRequest {
         }
         noStart = model.noStart
         cold = model.cold
+        ttlFromStart = model.ttlFromStart
         publishAll = model.publishesAll
         if let description = model.description { description_p = description }
         protected = model.protected
@@ -247,6 +257,7 @@ extension MachineRequest {
         }
         noStart = message.noStart
         cold = message.cold
+        ttlFromStart = message.ttlFromStart
         publishesAll = message.publishAll
         if message.hasDescription_p { description = message.description_p }
         protected = message.protected

@@ -40,6 +40,7 @@ extension Covey_V1_TakeFromPoolRequest {
         (removeWhenStopped, labels, environment) = (claim.removeWhenStopped, claim.labels, claim.environment)
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
+        ttlFromStart = claim.ttlFromStart
         if let exec = claim.commandExec { commandExec = exec }
         (annotations, onExpiry, isolated) = (claim.annotations, claim.onExpiry.wire, claim.isolated)
     }
@@ -55,6 +56,7 @@ extension PoolClaim {
         if message.hasCommandExec { commandExec = message.commandExec }
         (annotations, onExpiry) = (message.annotations, try ExpiryAction.optional(message.onExpiry, "on_expiry"))
         isolated = message.isolated
+        ttlFromStart = message.ttlFromStart
     }
 }
 
@@ -65,6 +67,7 @@ extension Covey_V1_RestoreSnapshotRequest {
             .with {
                 ($0.labels, $0.environment, $0.annotations, $0.onExpiry) = (labels, environment, annotations, onExpiry)
                 $0.isolated = isolated
+                $0.ttlFromStart = ttlFromStart
                 if hasTtl { $0.ttl = ttl }
                 if hasEgress { $0.egress = egress }
             }
@@ -72,6 +75,7 @@ extension Covey_V1_RestoreSnapshotRequest {
         set(new) {
             (labels, environment, annotations, onExpiry) = (new.labels, new.environment, new.annotations, new.onExpiry)
             isolated = new.isolated
+            ttlFromStart = new.ttlFromStart
             if new.hasTtl { ttl = new.ttl }
             if new.hasEgress { egress = new.egress }
         }

@@ -30,10 +30,11 @@ extension MachineClient {
 
     /// Asks for its memory to be kept on disk, and its VMM to end.
     package func suspend(
-        _ name: String, requestID: String = CoveyClient.requestID()
+        _ name: String, pausesTTL: Bool = false, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
-        let request = Covey_V1_SuspendVirtualMachineRequest(client, name, requestID)
-        return try await client.mutate { try await rpc.suspend(request, options: options) }
+        var request = Covey_V1_SuspendVirtualMachineRequest(client, name, requestID)
+        request.pauseTtl = pausesTTL
+        return try await client.mutate { [request] in try await rpc.suspend(request, options: options) }
     }
 
     /// Resumes a paused or suspended VM.
@@ -50,11 +51,12 @@ extension MachineClient {
     ///   - count: How many; nil is one.
     ///   - newName: The copy's name, or with several what theirs begin with; nil is the machine's own name, numbered.
     package func fork(
-        _ name: String, count: Int? = nil, as newName: String? = nil, ttl: Duration? = nil,
+        _ name: String, count: Int? = nil, as newName: String? = nil, ttl: Duration? = nil, ttlFromStart: Bool = false,
         requestID: String = CoveyClient.requestID()
     ) async throws -> AskedFork {
         var message = Covey_V1_ForkVirtualMachineRequest(client, name, requestID)
         if let ttl { message.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
+        message.ttlFromStart = ttlFromStart
         if let count { message.count = Int64(count) }
         if let newName { message.newName = newName }
         return try await client.repeatable { [request = message] in

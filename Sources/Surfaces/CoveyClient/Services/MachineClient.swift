@@ -81,21 +81,27 @@ package struct MachineClient: ServiceClient {
 
     /// Asks for it to run.
     package func start(
-        _ name: String, cold: Bool = false, requestID: String = CoveyClient.requestID()
+        _ name: String, cold: Bool = false, ttl: PendingTTL? = nil, requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_StartVirtualMachineRequest(client, name, requestID)
         message.cold = cold
+        if let ttl {
+            message.ttl = .init(milliseconds: ttl.milliseconds)
+            message.onExpiry = ttl.action.wire
+        }
         let request = message
         return try await client.mutate { try await rpc.start(request, options: options) }
     }
 
     /// Asks for it to stop; `force` kills its processes.
     package func stop(
-        _ name: String, timeout: Duration? = nil, force: Bool = false, requestID: String = CoveyClient.requestID()
+        _ name: String, timeout: Duration? = nil, force: Bool = false, pausesTTL: Bool = false,
+        requestID: String = CoveyClient.requestID()
     ) async throws -> Mutation<VirtualMachine> {
         var message = Covey_V1_StopVirtualMachineRequest(client, name, requestID)
         if let timeout { message.timeout = Google_Protobuf_Duration(milliseconds: timeout.wholeMilliseconds) }
         message.force = force
+        message.pauseTtl = pausesTTL
         let request = message
         return try await client.mutate { try await rpc.stop(request, options: options) }
     }

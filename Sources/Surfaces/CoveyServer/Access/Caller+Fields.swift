@@ -27,9 +27,11 @@ extension Caller {
         if let driver = change.driver { added.setDriver(driver) }
         try check(creating: added, in: tenant)
         if !change.detach.isEmpty { try require(Permission(.volume, .use), in: tenant, for: "detaching a volume") }
-        if change.life.expiry != nil || change.life.onExpiry != nil {
-            try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry")
-        }
+        if change.life.expiry != nil || change.life.onExpiry != nil { try checkExpiryChange(in: tenant) }
+    }
+
+    func checkExpiryChange(in tenant: Tenant) throws(CoveyError) {
+        try require(Permission(.vm, .delete), in: tenant, for: "changing the expiry")
     }
 
     func check(_ request: NetworkRequest, in tenant: Tenant) throws(CoveyError) {

@@ -26,6 +26,7 @@ extension VirtualMachineService {
         // Whether it can be forked is checked where that is asked for; a repeat comes when it may not be so any more.
         let asked = try await context.repositories.machines.fork(
             source.metadata.id, names, drivers: try await context.forkingDrivers(source), ttl: ttl,
+            ttlFromStart: request.ttlFromStart,
             requestID: context.requestID(request.requestID))
         var answer = mutation(asked.machine, asked.operation)
         answer.left = MachineClone(of: asked.machine, copiesVolumes: source.spec.forksVolumes).left

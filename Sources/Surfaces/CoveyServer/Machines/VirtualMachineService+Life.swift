@@ -38,6 +38,7 @@ extension VirtualMachineService {
         request: Covey_V1_SuspendVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let machine = try await machine(request.tenant, request.name)
+        if request.pauseTtl { try Caller.acting.checkExpiryChange(in: Tenant(named: request.tenant)) }
         let isThere = machine.status.suspended != nil || machine.spec.suspends && machine.spec.wanted == .stopped
         if !isThere && machine.status.phase != .running && machine.status.phase != .paused {
             throw refusal(machine, "only a running VM can be suspended")
@@ -47,6 +48,7 @@ extension VirtualMachineService {
             spec.forceStop = false
             spec.suspends = true
             spec.startsCold = false
+            if request.pauseTtl { spec.pauseTTL(at: context.repositories.now()) }
         }
     }
 

@@ -101,10 +101,18 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
     package func start(
         request: Covey_V1_StartVirtualMachineRequest, context call: ServerContext
     ) async throws -> Covey_V1_VirtualMachineMutation {
-        let cold = request.cold
+        let ttl = request.hasTtl ? Duration.milliseconds(try request.ttl.milliseconds("ttl")) : nil
+        let action = try ExpiryAction.optional(request.onExpiry, "on_expiry")
+        if let ttl {
+            try MachineLife.check(ttl, "ttl")
+            try Caller.acting.checkExpiryChange(in: Tenant(named: request.tenant))
+        }
         return try await change(
-            request.tenant, request.name, request.requestID, .startMachine, parameters: cold ? "cold" : ""
-        ) { spec in spec.wantStart(cold: cold) }
+            request.tenant, request.name, request.requestID, .startMachine, parameters: request.cold ? "cold" : ""
+        ) { spec in
+            spec.wantStart(cold: request.cold)
+            if let ttl { spec.restartTTL(ttl, action: action, at: context.repositories.now()) }
+        }
     }
 
     package func stop(
@@ -112,6 +120,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let limit = request.hasTimeout ? try request.timeout.milliseconds("timeout") : nil
         if let limit { try context.validation.check(stopTimeout: limit) }
+        if request.pauseTtl { try Caller.acting.checkExpiryChange(in: Tenant(named: request.tenant)) }
         let force = request.force
         let kind = force ? OperationKind.killMachine : .stopMachine
         return try await change(
@@ -121,6 +130,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             spec.suspends = false
             spec.stopMode = force ? .kill : .graceful
             if let limit { spec.stopTimeoutMilliseconds = limit }
+            if request.pauseTtl { spec.pauseTTL(at: context.repositories.now()) }
         }
     }
 

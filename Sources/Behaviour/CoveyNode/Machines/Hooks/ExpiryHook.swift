@@ -2,7 +2,7 @@ internal import CoveyModel
 internal import CoveyRepositories
 
 /// Deletes a VM when its TTL expires, and warns beforehand.
-final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
+final class ExpiryHook: PreplanHook, PlanHook, ProgressHook, ReconcileHook {
     private static let condition = ConditionType.expiring
 
     private let vm: MachineContext
@@ -18,6 +18,15 @@ final class ExpiryHook: PreplanHook, PlanHook, ReconcileHook {
         guard action == .expire, isRefused else { return action }
         return MachinePlanner(backoff: vm.settings.backoff)
             .planLife(machine.spec, machine.status, presence: vm.slot.presence, now: vm.clock.now())
+    }
+
+    /// Starts a pending TTL before the operation that started the VM succeeds.
+    func advance(_ machine: VirtualMachine) async throws -> Bool {
+        guard machine.spec.pendingTTL != nil, machine.spec.wanted == .running, let state = vm.run?.state,
+            state.isServing, !state.isSaving, !state.isGoingDown
+        else { return false }
+        try await vm.store.updateSpec { [now = vm.clock.now()] in $0.beginTTL(at: now) }
+        return true
     }
 
     func expire(_ machine: VirtualMachine) async throws {

@@ -58,8 +58,7 @@ struct MCPCommand: ClientVerb {
         let policy = egress ?? .closed
         let lease = ttl?.duration ?? .seconds(300)
         try MachineLife.check(lease, "--ttl")
-        var machine = MachineRequest(image: image)
-        (machine.cpus, machine.memory) = (cpus, memory ?? .mebibytes(512))
+        var machine = MachineRequest.sandbox(image: image, cpus: cpus, memory: memory)
         machine.networks = network.map { [NetworkAttachment(network: $0)] } ?? (policy == .closed ? [] : nil)
         if machine.networks != [] { machine.egress = policy }
         machine.runtimeOptions.isolated = network == nil
