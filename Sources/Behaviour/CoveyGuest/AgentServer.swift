@@ -339,6 +339,7 @@ package final class AgentServer {
         hello.configured = true
         hello.hostname = configuration.hostname
         loop.post { self.tell(.configured) }
+        BootHook.start(defaults)
         switch configuration.purpose {
         case .program(let program):
             let main = GuestExecRequest(

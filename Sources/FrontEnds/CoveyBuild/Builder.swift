@@ -5,12 +5,10 @@ internal import CoveySystem
 /// A tenant's builder: a VM that runs Debian's dockerd with BuildKit, and has the build cache on its root disk.
 package struct Builder: Sendable {
     /// The name of the VM and of its image.
-    package static let name = "covey-builder"
+    package static let name = BuiltInImage.builder.rawValue
     static let logHint = "see covey logs \(name); covey rm -f \(name) resets it"
     private static let label = "covey.builder"
-    private static let packages = ["docker.io", "docker-cli", "docker-buildx", "ca-certificates", "git", "xz-utils"]
-    /// The daemon lets every tenant build exactly this.
-    static let source = ImageSpec.Source.debian(suite: "trixie", options: DebianOptions(packages: packages))
+
     // dockerd would give up on a containerd of its own after 15 s, which an emulated VM can exceed.
     private static let script = """
         mkdir -p /etc/docker
@@ -92,7 +90,7 @@ package struct Builder: Sendable {
     private func buildImage() async throws -> Image {
         try await report("Creating the builder's image from Debian 13, which takes a few minutes once")
         do {
-            let asked = try await client.images.build(Self.source, name: Self.name)
+            let asked = try await client.images.build(BuiltInImage.builder.source, name: Self.name)
             guard let operation = asked.operation else { return asked.subject }
             let seen = Guarded(Set<String>())
             try await client.operations.finish(operation) { now in

@@ -13,6 +13,8 @@ struct DebianImage {
     private var packages: [String] {
         (options.development ? [] : ["systemd-sysv", "dbus"]) + ["iproute2", "procps"] + options.packages
     }
+    private var hasDocker: Bool { options.packages.contains("docker.io") }
+
     private static let hooks = "/usr/share/mmdebstrap/hooks/maybe-merged-usr"
     private static let limit = Duration.seconds(1200)
     private static let size = ByteCount.gibibytes(2)
@@ -107,7 +109,8 @@ struct DebianImage {
                 "--dpkgopt=force-unsafe-io", "--aptopt=Acquire::Languages \"none\"",
             ] + excluded.map { "--dpkgopt=path-exclude=\($0)" } + ["--dpkgopt=path-include=/usr/share/doc/*/copyright"]
         if self.options.development {
-            options.append(#"--customize-hook=chroot "$1" useradd -m -s /bin/bash -G sudo \#(BuiltInImage.user)"#)
+            let groups = hasDocker ? "sudo,docker" : "sudo"
+            options.append(#"--customize-hook=chroot "$1" useradd -m -s /bin/bash -G \#(groups) \#(BuiltInImage.user)"#)
         }
         if try await !DebianArchive.isConfiguredOnHost(pool) {
             options.append("--keyring=\(try DebianArchive.keyring())")
@@ -171,5 +174,6 @@ struct DebianImage {
         try tree.write("etc/profile.d/00-covey-path.sh", "PATH=${covey_path:-$PATH}\nunset covey_path\n")
         // The VM is the isolated environment, so pip needs no other.
         try tree.write("etc/pip.conf", "[global]\nbreak-system-packages = true\n")
+        if hasDocker { try DockerEngineFiles.write(to: tree) }
     }
 }

@@ -51,7 +51,8 @@ struct SandboxCreation {
             return try await boot(template.request)
         case .builtIn(let image):
             try await wait(for: image)
-            return try await boot(image: image.rawValue, memory: image == .jupyter ? .gibibytes(1) : nil)
+            return try await boot(
+                image: image.rawValue, memory: [.jupyter, .docker].contains(image) ? .gibibytes(1) : nil)
         case .image(let name):
             do { return try await boot(image: name, memory: nil) } catch var error as CoveyError
                 where error.code == .notFound && error.resource?.kind == "image"

@@ -5,7 +5,7 @@ extension ImageClient {
     package func provide(_ builtIn: BuiltInImage) async throws -> Mutation<Image> {
         let name = builtIn.rawValue
         var found = try await ifFound { try await get(name) }
-        if let failed = found, failed.status.state == .failed, failed.spec.source == builtIn.source {
+        if let failed = found, failed.status.state == .failed, builtIn.covers(failed.spec.source) {
             _ = try await ifFound { try await client.operations.complete(delete("\(failed.metadata.id)")) }
             found = nil
         }

@@ -34,7 +34,7 @@ package struct ImageService: Covey_V1_Images.SimpleServiceProtocol, APIService {
         switch source {
         case .builtIn: name = request.hasName ? request.name : "busybox"
         case .debian(let suite, let options):
-            if !source.isPreset(named: request.name) {
+            if BuiltInImage(rawValue: request.name)?.covers(source) != true {
                 try Caller.acting.require(
                     Permission(.hostBuild, .use), in: try Tenant(named: request.tenant), for: "building Debian",
                     remedy: "pull an image")

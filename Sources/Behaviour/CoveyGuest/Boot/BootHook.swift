@@ -1,0 +1,21 @@
+internal import CoveyGuestProtocol
+internal import CoveyModel
+internal import Glibc
+
+/// An image's own service in a VM without an init: `/etc/covey/boot` runs as root, beside the VM's command.
+enum BootHook {
+    private static let path = "/etc/covey/boot"
+
+    static func start(_ defaults: ProgramDefaults) {
+        guard getpid() == 1, access(path, X_OK) == 0 else { return }
+        let program = Program(arguments: ["/bin/sh", "-c", "exec \(path) >/dev/console 2>&1"])
+        do throws(LaunchFailure) {
+            let launched = try launch(
+                GuestExecRequest(id: "boot", program: program),
+                ProgramDefaults(environment: defaults.environment, resetsOOMScore: defaults.resetsOOMScore))
+            for case let descriptor? in [launched.output, launched.error, launched.pidfd] { close(descriptor) }
+        } catch {
+            agentLog("\(path): \(error.exit)")
+        }
+    }
+}
