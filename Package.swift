@@ -147,6 +147,7 @@ let adapters: [Target] = [
     module("CoveyGuestChannel", ["CoveyGuestProtocol", "CoveyModel", "CoveySystem"]),
     module("CoveyGuardClient", ["CoveyGuardProtocol", "CoveySupervisor", "CoveyModel", "CoveySystem"]),
     module("CoveyDNS", ["CoveyNetwork", "CoveyModel", "CoveySystem", "CCovey"]),
+    module("CoveyProxy", ["CoveyNetwork", "CoveyPKI", "CoveySupervisor", nioCore, nioHTTP1, nioPosix, nioSSL, nioTLS]),
     module("CoveyRestic", ["CoveyStorage", "CoveyModel", "CoveySystem"]),
     module("CoveyShares", ["CoveyVMM", "CoveyModel", "CoveySystem", "CCovey"]),
 ]
@@ -156,7 +157,7 @@ let behaviour: [Target] = [
         "CoveyNode",
         [
             "CoveyRepositories", "CoveyVMM", "CoveyStorage", "CoveyNetwork", "CoveyGuestProtocol", "CoveyArchive",
-            "CoveyTelemetry", "CoveyModel", "CoveySystem", crypto, logging,
+            "CoveyPKI", "CoveyTelemetry", "CoveyModel", "CoveySystem", crypto, logging,
         ]),
     module("CoveyControl", ["CoveyScheduler", "CoveyRepositories", "CoveyTelemetry", "CoveyModel", logging]),
     module("CoveyDoctor", ["CoveyModel", "CoveySystem"]),
@@ -244,7 +245,7 @@ let assembly: [Target] = [
             "CoveyGuestChannel",
             "CoveyGuestProtocol", "CoveyGuardClient", "CoveyDoctor", "CoveyHostNetwork", "CoveyDNS", "CoveyNetwork",
             "CoveyShares", "CoveyRestic", "CoveyControl", "CoveyPKI", "CoveyOIDC", "CoveyOTLP", "CoveyTelemetry",
-            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP",
+            "CoveyAPI", "CoveyFirecracker", "CoveyHTTP", "CoveyProxy",
             "CoveyModel", "CoveySystem", "CCovey", crypto, logging, serviceLifecycle, unixSignals,
         ]),
 ]
@@ -260,8 +261,7 @@ let executables: [Target] = [
         name: "covey",
         dependencies: [
             "CoveyCluster", "CBuild", "CConsole", "CoveyCLI", "CoveyClient", "CoveyConfiguration", "CoveyDaemon",
-            "CoveyDoctor",
-            "CoveyModel",
+            "CoveyDoctor", "CoveyModel", "CoveyProxy",
             "CoveyDocker", "CoveyE2B", "CoveyNode", "CoveyRegistry", "CoveySystem",
             argumentParser, logging,
         ],
@@ -370,6 +370,7 @@ let suites: [Target] = [
         ]),
     tests("CoveyDockerTests", ["CoveyDocker", "CoveyBuild", "CoveyHTTP", "CoveyModel"]),
     tests("CoveyE2BTests", ["CoveyE2B", "CoveyHTTP", "CoveyModel", "CoveySystem"]),
+    tests("CoveyProxyTests", ["CoveyProxy", "CoveyTesting", nioEmbedded]),
     tests("CoveyOIDCTests", ["CoveyOIDC", "CoveyModel", jwtKit]),
     tests("CoveyDoctorTests", ["CoveyDoctor", "CoveyModel", "CoveySystem"]),
     tests("CoveyDaemonTests", ["CoveyDaemon", "CoveyOTLP", "CoveyTelemetry", "CoveyModel", logging]),

@@ -23,6 +23,7 @@ from .http_api import http
 from .migration import migration, replication
 from .names import names
 from .networks import network
+from .proxy import egress_proxy
 from .quicksand import quicksand
 from .rawqemu import RawQEMU
 from .ssh import exec_ssh
@@ -297,6 +298,7 @@ SUITES = {
     "disk-strategies": (disk_strategies, False, False),
     "pull": (pull, True, False),
     "network": (network, False, False),
+    "egress-proxy": (egress_proxy, False, False),
     "names": (names, False, True),
     "store": (store, False, True),
     "watch-fanout": (watch_fanout, False, True),

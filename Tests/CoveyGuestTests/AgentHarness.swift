@@ -27,6 +27,8 @@ final class RecordedDuties: MachineDuties {
     }
     var initSpeaks: Bool { false }
     func hold() throws(CoveyError) { record.add("hold") }
+    func setSecrets(_ secrets: GuestSecrets) {}
+
     func reseed(_ seed: [UInt8]) { record.add("reseed \(seed.count)") }
     func become(_ copy: GuestCopy) throws(CoveyError) {
         record.add("become \(copy.hostname)")

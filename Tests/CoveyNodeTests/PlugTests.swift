@@ -55,7 +55,7 @@ extension Rig {
 }
 
 extension VirtualMachine {
-    fileprivate func says(_ type: String) -> String? { status.conditions.first { $0.type == type }?.message }
+    fileprivate func says(_ type: ConditionType) -> String? { status.conditions.first { $0.type == type }?.message }
 }
 
 @Suite("Volumes that come and go while their machine runs", .timeLimit(.minutes(10))) struct PlugTests {

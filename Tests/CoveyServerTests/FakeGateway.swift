@@ -297,6 +297,10 @@ final class FakeGateway: NodeGateway {
         try await output(.exited(ExecExit(code: 0)))
     }
 
+    func applySecrets(on node: NodeID, to machine: VirtualMachine?) {}
+
+    func connections(on node: NodeID, of machine: VirtualMachine) -> [ConnectionRecord] { [] }
+
     func networkFacts(on node: NodeID) async throws -> NetworkHostFacts { state.withLock { $0.networks } }
 
     func waitForNetworking(on node: NodeID, of id: String, generation: Int64) async throws {}

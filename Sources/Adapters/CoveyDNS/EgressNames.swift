@@ -28,9 +28,11 @@ extension EgressPolicy {
     ) -> [EgressOpening] {
         guard case .only(let rules) = self, let asked = DNSName(name), !addresses.isEmpty else { return [] }
         return rules.filter { $0.names(asked) }.map { rule in
-            EgressOpening(
+            var opening = EgressOpening(
                 key: key, addresses: addresses, ports: rule.ports, transport: rule.transport,
                 duration: max(timeToLive, .seconds(60)))
+            opening.isScoped = rule.http != nil
+            return opening
         }
     }
 }

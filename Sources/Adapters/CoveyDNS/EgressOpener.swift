@@ -38,6 +38,7 @@ package final class EgressOpener: AnswerListener {
         var address: IPAddress
         var ports: ClosedRange<UInt16>?
         var transport: TransportProtocol?
+        var isScoped: Bool
     }
 
     /// As many openings as are remembered; more only cost calls.
@@ -92,7 +93,9 @@ package final class EgressOpener: AnswerListener {
 
     private static func parts(_ opening: EgressOpening) -> [Opened] {
         opening.addresses.map {
-            Opened(key: opening.key, address: $0, ports: opening.ports, transport: opening.transport)
+            Opened(
+                key: opening.key, address: $0, ports: opening.ports, transport: opening.transport,
+                isScoped: opening.isScoped)
         }
     }
 }

@@ -1,4 +1,4 @@
-internal import CoveyModel
+package import CoveyModel
 package import CoveyNetwork
 package import CoveySystem
 internal import Glibc
@@ -6,7 +6,7 @@ internal import Synchronization
 
 /// Answers names of machines on the gateways of their networks and, for the host, on loopback; all other names of
 /// machines are asked of the host's servers.
-package final class NamesServer: NameService {
+package final class NamesServer: NameService, ConnectionSource {
     private let settings: NamesSettings
     private let reactor: Reactor
     private let responder: Responder
@@ -94,6 +94,8 @@ package final class NamesServer: NameService {
 
     /// What was done so far.
     package var figures: NamesFigures { responder.figures }
+
+    package func takeRecords() -> [MachineID: [ConnectionRecord]] { responder.takeRefused() }
 
     private func refresh() async {
         let upstreams = upstreams

@@ -40,6 +40,7 @@ package final class Responder: Sendable {
         var caches: [NetworkID: AnswerCache] = [:]
         var budgets: ClientBudgets
         var figures = NamesFigures()
+        var refused: [MachineID: ConnectionLog] = [:]
 
         func asker(_ source: IPAddress, _ place: ListeningPlace) -> Asker? {
             switch place {
@@ -88,6 +89,11 @@ package final class Responder: Sendable {
 
     /// Forgets what others answered: others may answer otherwise.
     package func forgetKept() { state.withLock { $0.caches = [:] } }
+
+    /// Returns and forgets the lookups that an egress policy has refused.
+    package func takeRefused() -> [MachineID: [ConnectionRecord]] {
+        state.withLock { exchange(&$0.refused, with: [:]) }.mapValues(\.records)
+    }
 
     /// What was done so far.
     package var figures: NamesFigures {
@@ -191,7 +197,12 @@ package final class Responder: Sendable {
             let policy = state.table.egress(asker)
             guard policy.allows(question.name) else {
                 state.figures.denied += 1
-                if case .interface(let key, _) = asker { state.figures.deniedByInterface[key, default: 0] += 1 }
+                if case .interface(let key, _) = asker {
+                    state.figures.deniedByInterface[key, default: 0] += 1
+                    let attempt = ConnectionAttempt("dns", .denied, name: question.name.description)
+                    state.refused[key.machine, default: ConnectionLog()].add(
+                        ConnectionRecord(attempt, at: wallClockTime()))
+                }
                 // Blocked: RFC 8914.
                 return .answer(message.response(.refused, reason: 15).encoded(limit: limit))
             }

@@ -34,6 +34,7 @@ final class HostCarrier: Sendable {
     let firewall: Firewall
     let hostFirewall: HostFirewall
     let flows: FlowSweep
+    let refusals: Refusals
     private let folder: String
     private let spare: Int
     private let beforeStep: BeforeStep
@@ -55,6 +56,7 @@ final class HostCarrier: Sendable {
         self.spare = spare
         firewall = Firewall(names, beforeStep: beforeStep)
         hostFirewall = HostFirewall(instance: names.instance, directory: folder)
+        refusals = Refusals(names)
         flows = FlowSweep(folder: runFolder ?? folder)
     }
 
@@ -158,6 +160,7 @@ final class HostCarrier: Sendable {
         plan.ports = hold(
             &pass, &state, restricted: Set(wanted.networks.filter { $0.reach != nil }.map(\.id)), hasIPv6: hasIPv6)
         plan.clusterPorts = wanted.clusterPorts
+        plan.proxy = wanted.proxy
         plan.heldClusterPorts = holdClusterPorts(&state)
         // A machine that nobody knows is kept from everything.
         let isIdle = networks.isEmpty && !hasLeft
@@ -184,6 +187,7 @@ final class HostCarrier: Sendable {
         let addresses = Dictionary(
             plan.machines.map { ($0.interface.key, plan.addresses($0)) }, uniquingKeysWith: { first, _ in first })
         sources.withLock { $0 = addresses }
+        refusals.assign(addresses)
         return plan
     }
 

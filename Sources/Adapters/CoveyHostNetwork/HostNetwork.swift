@@ -6,7 +6,7 @@ internal import CoveySystem
 ///
 /// All work is done on threads that may block. Whatever is left by an end at any instant is mended by the next
 /// ``apply(_:)``, and taken away by ``uninstall()``.
-package actor HostNetwork: NetworkHost {
+package actor HostNetwork: NetworkHost, ConnectionSource {
     private let carrier: HostCarrier
     private let pool = BlockingPool("covey-network")
     private let namespace: NetworkNamespace?
@@ -64,6 +64,11 @@ package actor HostNetwork: NetworkHost {
     }
 
     package func figures() async throws -> [InterfaceKey: InterfaceFigures] { try await run { try $0.figures() } }
+
+    package func takeRecords() async -> [MachineID: [ConnectionRecord]] {
+        // After a failure the kernel still has them.
+        (try? await run { try $0.refusals.take(name: $0.flows.name) }) ?? [:]
+    }
 
     package func holders(_ ports: [PublishedPort]) async throws -> [PortHolder] {
         try await run { try $0.holders(ports) }

@@ -10,6 +10,7 @@ internal import CoveyGuestProtocol
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyNode
+internal import CoveyProxy
 internal import CoveyQEMU
 internal import CoveyRegistry
 internal import CoveyRepositories
@@ -29,6 +30,7 @@ struct NodeAdapters {
     let layers: RegistryImages
     let registries: RegistryAccess
     let shelf: ArtifactShelf
+    let secretKeys: NodeKeyRing
 }
 
 extension Daemon {
@@ -87,8 +89,15 @@ extension Daemon {
         machineHost.fetcher = peers.map { ArtifactDownloads(into: shelf, from: $0) }
         machineHost.peers = peers.map { PeerMachines($0, repositories: repositories) }
         machineHost.heartbeat = peers == nil ? nil : makeHeartbeat(of: identity.node, repositories, guardClient)
+        let secretKeys = NodeKeyRing(directory: "\(paths.state)/secret-keys", peers: peers)
+        let proxy = ProxyProcess(
+            supervisor: guardClient, directory: paths.run, user: identity.instance.proxyUser, reactor: reactor)
+        machineHost.secretKeys = secretKeys
+        machineHost.proxy = proxy
+        machineHost.connections = networking.connections + [proxy]
         let access = RegistryAccess(folder: paths.credentials, settings: registries)
-        return NodeAdapters(host: machineHost, disks: disks, layers: layers, registries: access, shelf: shelf)
+        return NodeAdapters(
+            host: machineHost, disks: disks, layers: layers, registries: access, shelf: shelf, secretKeys: secretKeys)
     }
 
     private func makeDrivers(_ reactor: Reactor, _ guardClient: GuardClient) -> [any VMMDriver] {

@@ -145,7 +145,7 @@ package struct Daemon: Sendable {
             AuditLog(directory: paths.audit, node: nodeName, anchor: anchor, now: now, logger: logger)
         }
         let server = try APIServer(
-            settings: serverSettings(identity, host), repositories: repositories,
+            settings: serverSettings(identity, host, adapters.secretKeys), repositories: repositories,
             gateway: LocalGateway(
                 agent: agent, history: history, reactor: reactor, registries: adapters.registries,
                 layers: adapters.layers,
@@ -293,7 +293,7 @@ package struct Daemon: Sendable {
             since: now)
     }
 
-    private func serverSettings(_ identity: Identity, _ host: HostReader) -> ServerSettings {
+    private func serverSettings(_ identity: Identity, _ host: HostReader, _ secretKeys: NodeKeyRing) -> ServerSettings {
         var server = ServerSettings(
             socket: settings.paths.socket, socketGroup: settings.socketGroup, node: identity.node,
             version: DaemonVersion(
@@ -306,6 +306,7 @@ package struct Daemon: Sendable {
             rateLimit: settings.rateLimit.map { RateLimit(configured: $0) } ?? RateLimit(),
             catalogs: settings.catalogs.map(\.name))
         (server.remote, server.httpFrontEnd) = (settings.remote, settings.httpFrontEnd)
+        server.secretKeys = secretKeys
         server.consoleFile = settings.consoleFile
         server.remote.names.append(host.name)
         return server

@@ -4,6 +4,7 @@ internal import CoveyHostNetwork
 internal import CoveyModel
 internal import CoveyNetwork
 internal import CoveyNode
+internal import CoveyProxy
 internal import CoveyRepositories
 internal import CoveySystem
 internal import CoveyVMM
@@ -13,6 +14,7 @@ internal import Logging
 struct Networking: Sendable {
     let host: any NetworkHost
     let names: any NameService
+    private(set) var connections: [any ConnectionSource] = []
 
     /// Puts together what the settings say; the host is not touched.
     init(_ settings: DaemonSettings, _ instance: InstanceID, reactor: Reactor, logger: Logger) {
@@ -32,11 +34,13 @@ struct Networking: Sendable {
             settings.resolvers.isEmpty
             ? .file("/etc/resolv.conf") : .fixed(settings.resolvers.map { SocketEndpoint($0, port: 53) })
         host = DaemonNetwork(base: network, opener: opener)
-        names = NamesServer(
+        let server = NamesServer(
             NamesSettings(
                 host: settings.namesEndpoint.map { SocketEndpoint($0.address, port: $0.port) }, upstreams: upstreams,
                 link: { HostNetwork.bridge(of: $0.id, instance: instance) }), reactor: reactor,
             listener: AnswerRecorder(host: network, opener: opener, logger: logger), policies: policies)
+        names = server
+        connections = [network, server]
     }
 }
 
@@ -155,6 +159,7 @@ package struct HostChanges: Sendable {
         // First of all what may be refused.
         let left = try await OwnMember.end(state, run: run, instance)
         try await HostNetwork(instance: instance, folder: state, runFolder: run, sparePool: 0).uninstall()
+        try await ProxyProcess.stop(in: run)
         // Whatever the settings say now, a file of ours may be there.
         let anywhere = SocketEndpoint(.v4(IPv4Address(bits: 0x7F00_0001)), port: 53)
         try await ResolvedRoute.host(anywhere, instance, pool).remove()

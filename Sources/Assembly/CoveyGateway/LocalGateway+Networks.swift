@@ -15,6 +15,16 @@ extension LocalGateway {
         try await agent.waitForNetworking(of: id, generation: generation)
     }
 
+    package func applySecrets(on node: NodeID, to machine: VirtualMachine?) async throws {
+        try await check(node)
+        try await agent.applySecrets(to: machine)
+    }
+
+    package func connections(on node: NodeID, of machine: VirtualMachine) async throws -> [ConnectionRecord] {
+        try await check(node, machine)
+        return try await agent.connections(of: machine.metadata.id)
+    }
+
     package func portHolders(on node: NodeID, _ ports: [PublishedPort]) async throws -> [PortHolder] {
         try await check(node)
         return try await networks.holders(ports)

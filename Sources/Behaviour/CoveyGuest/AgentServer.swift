@@ -57,6 +57,7 @@ package final class AgentServer {
         if let configured {
             defaults = ProgramDefaults(configured, resetsOOMScore: true)
             self.hello.hostname = configured.hostname
+            self.hello.hasSecrets = !configured.secrets.isEmpty
         }
         self.link = try AgentLink(link, loop: loop)
         watchMemory(configured?.memory)
@@ -249,6 +250,11 @@ package final class AgentServer {
             note(held: false)
         case .ping, .flush, .refreshShare: break
         case .copyShare(let copy): try ShareMounts.store(copy)
+        case .setSecrets(let secrets):
+            guard hello.configured else { throw CoveyError(.conflict, "the VM is not configured") }
+            hello.hasSecrets = !secrets.isEmpty
+            defaults.set(secrets)
+            try duties.setSecrets(secrets)
         case .shareKernel(let member):
             guard hello.configured, !hello.held, goingDown == nil, getpid() == 1 else {
                 throw CoveyError(.conflict, "the VM cannot share its kernel now")
@@ -338,6 +344,7 @@ package final class AgentServer {
         watchMemory(configuration.memory)
         hello.configured = true
         hello.hostname = configuration.hostname
+        hello.hasSecrets = !configuration.secrets.isEmpty
         loop.post { self.tell(.configured) }
         BootHook.start(defaults)
         switch configuration.purpose {

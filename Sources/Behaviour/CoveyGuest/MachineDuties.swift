@@ -26,6 +26,8 @@ package protocol MachineDuties: AnyObject {
     func letGo(sharesMemory: Bool)
     /// Changes the network, and the host name where one is given. Errors: what failed.
     func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError)
+    /// Installs the files and certificates of secrets. Errors: what failed.
+    func setSecrets(_ secrets: GuestSecrets) throws(CoveyError)
     /// Asks the image's init to shut down. Returns true if there is none to ask, and the agent must do it.
     func beginShutdown(_ how: GuestShutdown) -> Bool
     /// Writes all cached data to the disks in the background, and then calls `done`.

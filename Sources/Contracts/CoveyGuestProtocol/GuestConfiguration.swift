@@ -58,6 +58,8 @@ package struct GuestConfiguration: Hashable, Sendable {
     package var hidesOtherProcesses = false
     /// The workload's part of a VM that has room for others; nil if all of it is the workload's.
     package var limits: GuestMember?
+    /// Only for agents with ``GuestAbilities/secrets``.
+    package var secrets = GuestSecrets()
 
     /// Makes a configuration.
     package init(

@@ -60,6 +60,8 @@ package struct GuestAbilities: OptionSet, Hashable, Sendable {
     package static let sandboxes = GuestAbilities(rawValue: 1 << 47)
     /// Shares its kernel, mounts parts and copies of shares and raises their events, and follows groups and resolver options.
     package static let sharedKernels = GuestAbilities(rawValue: 1 << 50)
+    /// Takes ``GuestSecrets``.
+    package static let secrets = GuestAbilities(rawValue: 1 << 51)
 }
 
 /// When the stages of a guest's boot were reached, on the guest's clock since its kernel started.
@@ -105,6 +107,8 @@ package struct GuestHello: Hashable, Sendable {
     package var held: Bool
     /// Whether it has execs that a fork keeps.
     package var hasDetachedExecs = false
+    /// Whether it has ``GuestSecrets``, which may have been withdrawn since.
+    package var hasSecrets = false
 
     /// Makes a hello.
     package init(

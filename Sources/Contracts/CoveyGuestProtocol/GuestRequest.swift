@@ -52,6 +52,8 @@ package enum GuestRequest: Hashable, Sendable {
     case copyShare(GuestShareCopy)
     /// Drop what is cached of some paths of a share, and raise inotify events for them. Each is empty or starts with a slash.
     case refreshShare(tag: String, paths: [String])
+    /// Replace all secrets; only for agents with ``GuestAbilities/secrets``.
+    case setSecrets(GuestSecrets)
 }
 
 /// What a guest is told before its programs go on: time has passed, or somebody else has its memory too.

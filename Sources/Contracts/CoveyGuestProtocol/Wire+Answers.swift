@@ -18,6 +18,7 @@ extension GuestHello {
         out.put(12, flag: ready)
         out.put(13, flag: held)
         out.put(14, flag: hasDetachedExecs)
+        out.put(15, flag: hasSecrets)
         return out.bytes
     }
 
@@ -36,6 +37,7 @@ extension GuestHello {
             timings: timings, configured: try fields.flag(9), problem: try fields.error(10),
             hostname: fields.plainText(11), ready: try fields.flag(12), held: try fields.flag(13))
         hello.hasDetachedExecs = try fields.flag(14)
+        hello.hasSecrets = try fields.flag(15)
         return hello
     }
 }

@@ -40,6 +40,7 @@ extension GuestRequest {
         case .hold, .flush: break
         case .shareKernel(let member): out.put(90) { member.encode(&$0) }
         case .copyShare(let copy): out.put(90) { copy.encode(&$0) }
+        case .setSecrets(let secrets): out.put(90) { secrets.encode(&$0) }
         case .refreshShare(let tag, let paths):
             out.put(91, tag)
             for path in paths { out.put(92, path) }
@@ -85,6 +86,7 @@ extension GuestRequest {
         case .shareKernel: 90
         case .copyShare: 91
         case .refreshShare: 92
+        case .setSecrets: 93
         }
     }
 
@@ -134,6 +136,7 @@ extension GuestRequest {
         case 90: return .shareKernel(try GuestMember(fields.requiredMessage(90)))
         case 91: return .copyShare(try GuestShareCopy(fields.requiredMessage(90)))
         case 92: return .refreshShare(tag: try fields.required(91), paths: fields.texts(92))
+        case 93: return .setSecrets(try GuestSecrets(fields.requiredMessage(90)))
         case 70: return .hold
         case 71:
             var news = GuestGoingOn(
@@ -181,6 +184,7 @@ extension GuestConfiguration {
         out.put(62, signed: memory?.bytes)
         if hidesOtherProcesses { out.put(63, flag: true) }
         if let limits { out.put(64) { limits.encode(&$0) } }
+        if !secrets.isEmpty { out.put(65) { secrets.encode(&$0) } }
         switch readiness {
         case nil: break
         case .initSystem: out.put(13, UInt64(1))
@@ -220,6 +224,7 @@ extension GuestConfiguration {
         if let bytes = try fields.signed(62) { memory = ByteCount(bytes) }
         hidesOtherProcesses = try fields.flag(63)
         if let inner = try fields.message(64) { limits = try GuestMember(inner) }
+        if let inner = try fields.message(65) { secrets = try GuestSecrets(inner) }
         switch try fields.number(13) {
         case 1: readiness = .initSystem
         case 2:

@@ -10,6 +10,8 @@ package struct NetworkState: Hashable, Sendable {
     package var overlay: Overlay?
     /// Nil if no VM has one. Their networks are among ``networks``.
     package var clusterPorts: ClusterPorts?
+    /// Nil while there is no egress proxy. What would be diverted for a name rule is denied then.
+    package var proxy: ProxyPorts?
 
     /// A state; empty carries nothing.
     package init(networks: [HostedNetwork] = [], interfaces: [HostedInterface] = []) {
@@ -88,6 +90,11 @@ package struct HostedInterface: Hashable, Sendable {
     package var isIsolated = false
     /// Whether it may connect to the host, whatever its network allows.
     package var reachesHost = false
+    /// The TCP ports that go through the egress proxy, beside all TCP that a name rule allows; nil if nothing does.
+    package var proxiedPorts: [UInt16]?
+    /// The names of its VM's secrets.
+    package var secrets: [String] = []
+    package var headers: [HeaderRule] = []
     /// More DNS names, seen from its network.
     package var aliases: [String]
 
@@ -152,6 +159,8 @@ package struct EgressOpening: Hashable, Sendable {
     package var transport: TransportProtocol?
     /// How long they stay open: the answer's time to live, at least 60 s.
     package var duration: Duration
+    /// Whether the rule has an ``HTTPScope``.
+    package var isScoped = false
 
     /// Makes an opening.
     package init(

@@ -88,7 +88,9 @@ package struct CertificateAuthority: Sendable {
     }
 
     /// Issues a server certificate for DNS names and addresses.
-    package func issue(serverNames: [String], now: Date, lifetime: TimeInterval) throws -> KeyPair {
+    package func issue(serverNames: [String], subject: String = "covey API", now: Date, lifetime: TimeInterval) throws
+        -> KeyPair
+    {
         let leafKey = P256.Signing.PrivateKey()
         let names = serverNames.map { name -> GeneralName in
             switch IPAddress(name) {
@@ -98,7 +100,7 @@ package struct CertificateAuthority: Sendable {
             }
         }
         let leaf = try sign(
-            leafKey.publicKey, name: "covey API", names: names, isServer: true, now: now, lifetime: lifetime)
+            leafKey.publicKey, name: subject, names: names, isServer: true, now: now, lifetime: lifetime)
         return (leaf, leafKey.pemRepresentation)
     }
 

@@ -55,6 +55,15 @@ package struct PeerCertificate: Sendable {
         return name
     }
 
+    /// Whether a DNS name among its alternative names matches a name in lower case. A wildcard is one whole label.
+    package func isIssued(for name: String) -> Bool {
+        let accepted = [name, "*" + name.drop { $0 != "." }]
+        // Names that cannot be parsed match nothing.
+        return (try? certificate.extensions.subjectAlternativeNames)?.contains {
+            if case .dnsName(let own) = $0 { accepted.contains(own.lowercased()) } else { false }
+        } ?? false
+    }
+
     /// Whether one of these CAs has signed it, and both are valid now.
     package func isValid(under authorities: [PeerCertificate]) -> Bool {
         isCurrent

@@ -1,5 +1,6 @@
 internal import CBuild
 internal import CoveyCLI
+internal import CoveyProxy
 internal import Glibc
 
 @main
@@ -15,6 +16,7 @@ struct CoveyProgram {
         signal(SIGPIPE, SIG_IGN)
         if let code = CommandLineProgram.refuseArgumentsThatAreNotText() { exit(code) }
         let arguments = Array(CommandLine.arguments.dropFirst())
+        if arguments == [ProxyProgram.argument] { exit(await ProxyProgram.run()) }
         exit(
             await CommandLineProgram.run(
                 arguments: arguments, extra: [DaemonCommand.self], offline: OfflineProgram.actions))

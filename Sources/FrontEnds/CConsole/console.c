@@ -157,6 +157,9 @@ static const covey_text_file files[] = {
     {"views/vm-actions.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-actions.js" suffix(, 0)
     }},
+    {"views/vm-connections.js", (const char *)(const unsigned char[]){
+#embed "console/views/vm-connections.js" suffix(, 0)
+    }},
     {"views/vm-create.js", (const char *)(const unsigned char[]){
 #embed "console/views/vm-create.js" suffix(, 0)
     }},

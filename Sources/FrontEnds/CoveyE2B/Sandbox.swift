@@ -59,7 +59,7 @@ struct Sandbox: Sendable {
             "cpuCount": spec.cpus, "memoryMB": spec.memory.bytes >> 20, "diskSizeMB": (spec.disk?.bytes ?? 0) >> 20,
             "pausedRetentionSeconds": JSONValue.null, "expiresAt": JSONValue.null,
             "allowInternetAccess": spec.egress.map { $0 != .closed },
-            "network": NetworkRules.json(spec.egress).with(["allowPublicTraffic": options.isPublic]),
+            "network": NetworkRules.json(of: spec).with(["allowPublicTraffic": options.isPublic]),
             "lifecycle": JSONValue.fields([
                 "autoResume": options.resumes, "onTimeout": options.onExpiry == .delete ? "kill" : "pause",
             ]),

@@ -19,7 +19,8 @@ struct SandboxOptions: Codable, Sendable {
             "templateID", "timeout", "metadata", "envVars", "cpuCount", "memoryMB", "autoPause", "autoPauseMemory",
             "autoResume", "allow_internet_access", "network", "secure")
         let network = try body.object("network")
-        try network.allow("allowOut", "denyOut", "allowPublicTraffic", "maskRequestHost", "exposeLocalhostPorts")
+        try network.allow(
+            "allowOut", "denyOut", "allowPublicTraffic", "maskRequestHost", "exposeLocalhostPorts", "rules")
         guard try network.flag("exposeLocalhostPorts", default: true) else {
             throw CoveyError.refusing("exposeLocalhostPorts=false", "set allowPublicTraffic to false")
         }

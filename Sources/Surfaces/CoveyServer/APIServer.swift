@@ -146,7 +146,11 @@ package final class APIServer: Sendable {
         var extra: [any RegistrableRPCService] = []
         if let node, let host = context.cluster {
             let nodes = context.repositories.nodes
-            extra = [PeerService(nodes: nodes, host: host, artifacts: node.artifacts, machines: node.machines)]
+            extra = [
+                PeerService(
+                    nodes: nodes, host: host, artifacts: node.artifacts, machines: node.machines,
+                    keys: context.settings.secretKeys)
+            ]
         }
         try await withThrowingDiscardingTaskGroup { group in
             for address in addresses {

@@ -30,6 +30,8 @@ package struct ServerSettings: Sendable {
     package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
     /// A file of the web console by its path; nil if there is none.
     package var consoleFile: @Sendable (String) -> String? = { _ in nil }
+    /// Nil refuses secrets.
+    package var secretKeys: NodeKeyRing?
     /// The largest request.
     package var largestMessage: ByteCount
 

@@ -13,8 +13,8 @@ import urllib.parse
 from pathlib import Path
 
 
-def covey(*words):
-    done = subprocess.run(["covey", *words], capture_output=True, text=True, timeout=600, check=False)
+def covey(*words, stdin=""):
+    done = subprocess.run(["covey", *words], input=stdin, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == 0, f"{words}: {done.stderr}"
     return done.stdout.strip()
 

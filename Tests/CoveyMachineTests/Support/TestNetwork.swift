@@ -85,6 +85,8 @@ final class TestNetwork: Sendable {
     /// The words before a command that is to run on the host of the test.
     var enterHost: [String] { Self.enter(inside.pid) }
 
+    var enterOutside: [String] { Self.enter(outside.pid) }
+
     /// Runs a script on the host.
     func run(_ script: String, limit: Duration = .seconds(30)) async throws -> Outcome {
         let words = enterHost + ["/bin/sh", "-c", script]

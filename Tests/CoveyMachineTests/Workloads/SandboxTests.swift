@@ -8,7 +8,8 @@ struct SandboxTests {
     func clients() async throws {
         let guards = ["keys", "ports", "tokens"].map { "guards.Guards.test_\($0)" }
         let agent = "agent.Agent.test_a_broken_fork_leaves_the_original_intact"
-        try await SandboxClients.run(["sdk.Sync", agent] + guards, images: [.dev])
+        try await SandboxClients.run(
+            ["sdk.Sync", agent, "vault.Sandboxes.test_e2b"] + guards, images: [.dev], hasSites: true)
     }
 
     @Test("the SDK's asynchronous classes work, and sandboxes keep their limits through failures and a daemon restart")
@@ -24,6 +25,12 @@ struct LongSandboxTests {
     func templates() async throws {
         try await SandboxClients.run(["templates"], images: [], variables: ["FIXTURES=\(DockerClients.fixtures())"])
     }
+
+    @Test("stock clients use a secret that the VM never has")
+    func secrets() async throws { try await SandboxClients.run(["vault"], images: [.dev], hasSites: true) }
+
+    @Test("dev-docker builds an image and runs a container")
+    func engine() async throws { try await SandboxClients.run(["engine"], images: [.docker], hasSites: true) }
 
     @Test("256 open commands block no control call")
     func streams() async throws { try await SandboxClients.run(["streams"], images: [.dev]) }
@@ -74,10 +81,24 @@ enum SandboxClients {
     }
 
     /// The daemon has no route out.
-    static func run(_ modules: [String], images: [BuiltInImage], variables: [String] = []) async throws {
+    static func run(_ modules: [String], images: [BuiltInImage], variables: [String] = [], hasSites: Bool = false)
+        async throws
+    {
         let root = try await root(with: images)
         try await TestNetwork.with { network in
-            try await TestHost.with(in: network, start: false) { host in
+            guard hasSites else { return try await runClients(network, configuration: "") }
+            let names = ["api", "other", "third", "wrong"].map { ("\($0).example", ["203.0.113.1"]) }
+            try network.answer(Dictionary(uniqueKeysWithValues: names))
+            try await TestSites.with { sites in
+                try await sites.serve(in: network.enterOutside) {
+                    try await runClients(
+                        network, configuration: "network:\n  resolvers: 203.0.113.53\nguest:\n  ca: \(sites.ca)\n")
+                }
+            }
+        }
+
+        func runClients(_ network: TestNetwork, configuration: String) async throws {
+            try await TestHost.with(configuration: configuration, in: network, start: false) { host in
                 try await host.start(copying: root)
                 let environment =
                     variables + [

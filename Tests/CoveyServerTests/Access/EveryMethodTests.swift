@@ -30,7 +30,7 @@ struct EveryMethodTests {
     ])
     private static let workloads: Set = [
         "VirtualMachines", "Consoles", "Shells", "Streams", "Images", "Registries", "Catalogs", "Kernels", "Volumes",
-        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups",
+        "Snapshots", "Pools", "Networks", "Operations", "Events", "Tasks", "Backups", "Secrets",
     ]
     private static let forNodes = PeerService.declaration.rules.keys.map { $0.split(separator: "/").map(String.init) }
         .map {
@@ -41,9 +41,12 @@ struct EveryMethodTests {
     private static func allows(_ role: String, _ method: APIDescriptors.Method) -> Bool {
         let service = String(method.service.split(separator: ".").last ?? "")
         let path = "\(service)/\(method.name)"
-        let reads = ["Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "GetFigures", "Count", "ListStores"]
-            .contains(
-                method.name)
+        let reads = [
+            "Get", "List", "Watch", "Wait", "ListExecs", "ListPorts", "ListConnections", "GetFigures", "Count",
+            "ListStores",
+        ]
+        .contains(
+            method.name)
         switch role {
         case "nobody": return forAnybody.contains(path)
         case "stranger": return forAnyCredential.contains(path)
@@ -52,7 +55,7 @@ struct EveryMethodTests {
                 || ["Tenants/Get", "Nodes/Explain", "Monitoring/MachineHistory"].contains(path)
         case "operator":
             return allows("viewer", method) || service == "Files"
-                || workloads.contains(service) && !["Share", "ImportSnapshot"].contains(method.name)
+                || workloads.contains(service) && !["Share", "ImportSnapshot", "RotateKey"].contains(method.name)
         case "admin":
             return allows("operator", method) || ["Tokens", "Roles"].contains(service) || path == "Audit/List"
         default: return service != "Peers"

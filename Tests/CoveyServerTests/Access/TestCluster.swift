@@ -109,6 +109,7 @@ struct TestCluster: Sendable {
             limits: MachineLimits(cpus: 4, memory: .gibibytes(8)), catalogs: ["acme"])
         settings.consoleFile = { $0 == "index.html" ? "<title>" : nil }
         settings.remote.limits = limits
+        settings.secretKeys = NodeKeyRing(directory: "\(folder)/\(name)-keys", peers: host.peers)
         settings.remote.http = http.map { _ in NodeAddress(ip: loopback, port: 0) }
         let (logger, member) = (Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }, Member(identity))
         let end = clock.now.advanced(by: .seconds(3600))

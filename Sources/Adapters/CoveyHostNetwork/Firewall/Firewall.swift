@@ -83,7 +83,7 @@ final class Firewall: Sendable {
             var script = ""
             let now = ContinuousClock.now
             for opening in openings {
-                let shape = OpeningShape(transport: opening.transport, ports: opening.ports)
+                let shape = OpeningShape(transport: opening.transport, ports: opening.ports, isScoped: opening.isScoped)
                 let end = now + max(opening.duration, Firewall.shortest)
                 for source in sources[opening.key] ?? [] {
                     guard let policy = state.policies[source], policy.shapes.contains(shape) else { continue }

@@ -51,6 +51,14 @@ extension FirewallPlan {
         }
     }
 
+    private func diversion(of machine: Machine) -> [FirewallElement] {
+        guard let chain = machine.policy.divertChain else { return [] }
+        return addresses(machine).map {
+            FirewallElement(
+                family: .routed, set: $0.isVersion6 ? "divert6" : "divert4", key: "\($0)", value: "goto \(chain)")
+        }
+    }
+
     private func isolation(of machine: Machine) -> [FirewallElement] {
         guard machine.interface.isIsolated else { return [] }
         return addresses(machine).map {
@@ -71,7 +79,7 @@ extension FirewallPlan {
         for case let address? in [IPv6Address.linkLocal(interface.mac), interface.address6] {
             own += [("own6", "\(address)"), ("targets6", "0x\(address.bytes.hexadecimal)")]
         }
-        return routed + isolation(of: machine) + hostAccess(of: machine)
+        return routed + isolation(of: machine) + hostAccess(of: machine) + diversion(of: machine)
             + own.map { FirewallElement(family: .bridged, set: $0, key: "\(tap) . \($1)") } + [
                 FirewallElement(family: .bridged, set: "forgers", key: tap, value: "\"\(machine.counter(.bridged))\"")
             ]

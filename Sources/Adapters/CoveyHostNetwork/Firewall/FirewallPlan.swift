@@ -45,6 +45,8 @@ struct FirewallPlan: Hashable, Sendable {
     var hasIPv6: Bool
     /// The addresses of the cluster's nodes; nil on a standalone host.
     var nodes: Overlay?
+    /// Nil while there is no egress proxy.
+    var proxy: ProxyPorts?
     private var bridges: [HostedNetwork]
 
     /// The firewall of some networks, without machines.
@@ -62,7 +64,7 @@ struct FirewallPlan: Hashable, Sendable {
         machines.append(
             Machine(
                 tap: tap, number: number, interface: interface, bridge: names.bridge(network.id),
-                policy: FirewallPolicy(interface.egress ?? network.spec.egress)))
+                policy: FirewallPolicy(interface.egress ?? network.spec.egress, proxiedPorts: interface.proxiedPorts)))
     }
 
     /// The addresses of a machine that are carried.
@@ -85,6 +87,13 @@ struct FirewallPlan: Hashable, Sendable {
         return machines.map(\.policy).filter { !$0.rules.isEmpty && seen.insert($0.chain).inserted }
     }
 
+    /// The policies that divert connections to the egress proxy, by the chain that does it.
+    var diverting: [String: FirewallPolicy] {
+        machines.reduce(into: [:]) { all, machine in
+            if let chain = machine.policy.divertChain { all[chain] = machine.policy }
+        }
+    }
+
     /// All shapes of openings that a policy has.
     var shapes: [OpeningShape] { Set(ruled.flatMap(\.shapes)).sorted { $0.name < $1.name } }
 }
@@ -96,21 +105,28 @@ struct FirewallPolicy: Hashable, Sendable {
     /// The rules of an allow-list.
     let rules: [EgressRule]
 
-    /// A policy's chain.
-    init(_ policy: EgressPolicy) {
-        switch policy {
-        case .open: (chain, rules) = ("pass", [])
-        case .closed: (chain, rules) = ("deny", [])
-        case .only(let rules) where rules.isEmpty: (chain, self.rules) = ("deny", [])
-        case .only(let rules): (chain, self.rules) = ("p_" + FirewallPolicy.mark(policy.description), rules)
-        }
+    /// What stands beside the openings of this policy, so that another policy does not keep them.
+    let mark: String
+    /// The chain that diverts to the egress proxy; nil if nothing is diverted.
+    let divertChain: String?
+    let proxiedPorts: [UInt16]
+    let isOpen: Bool
+
+    /// - Parameter proxiedPorts: As in ``HostedInterface``.
+    init(_ policy: EgressPolicy, proxiedPorts: [UInt16]? = nil) {
+        rules = policy.rules
+        isOpen = policy == .open
+        mark = rules.isEmpty ? (isOpen ? "pass" : "deny") : "p_" + Self.mark(policy.description)
+        chain = rules.isEmpty || proxiedPorts == nil ? mark : mark + "_proxied"
+        divertChain = proxiedPorts.map { "p_" + Self.mark("\(policy) \($0)") + "_divert" }
+        self.proxiedPorts = proxiedPorts ?? []
     }
 
     /// The shapes of what its names open.
     var shapes: [OpeningShape] {
         var shapes: [OpeningShape] = []
         for rule in rules {
-            let shape = OpeningShape(transport: rule.transport, ports: rule.ports)
+            let shape = OpeningShape(transport: rule.transport, ports: rule.ports, isScoped: rule.http != nil)
             switch rule.target {
             case .block: break
             case .name, .domain: if !shapes.contains(shape) { shapes.append(shape) }
@@ -118,9 +134,6 @@ struct FirewallPolicy: Hashable, Sendable {
         }
         return shapes
     }
-
-    /// What stands beside the openings of this policy, so that another policy does not keep them.
-    var mark: String { chain }
 
     /// FNV-1a of a text, 64 bits in hex.
     private static func mark(_ text: String) -> String {
@@ -136,11 +149,13 @@ struct OpeningShape: Hashable, Sendable {
     var transport: TransportProtocol?
     /// The ports; nil is every one.
     var ports: ClosedRange<UInt16>?
+    /// Whether only the egress proxy may reach its addresses, for certain HTTP requests.
+    var isScoped = false
 
     /// What its sets are called.
     var name: String {
         let ports = ports.map { "_\($0.lowerBound)_\($0.upperBound)" } ?? ""
-        return (transport?.rawValue ?? "any") + ports
+        return (isScoped ? "http" : transport?.rawValue ?? "any") + ports
     }
 
     /// What a packet must be, before the verdict.

@@ -8,8 +8,9 @@ enum FirewallRules {
     static func routed(_ plan: FirewallPlan) -> [String] {
         let ours = "\"\(plan.names.bridgePrefix)*\""
         let clusterPorts = ClusterPortRules(plan)
-        let translated = clusterPorts.chains + ports() + translation(ours, clusterPorts)
-        return forwarding(ours) + policies(plan) + toHost(ours) + translated
+        let proxy = ProxyRules(plan: plan, ours: ours)
+        let translated = clusterPorts.chains + ports() + translation(ours, clusterPorts) + proxy.chains
+        return forwarding(ours) + policies(plan, ours) + toHost(ours) + translated
             + unforwarded(plan) + restrictions(plan, ours) + (plan.nodes.map { cluster($0, ours) } ?? [])
     }
 
@@ -128,13 +129,14 @@ enum FirewallRules {
         ]
     }
 
-    private static func policies(_ plan: FirewallPlan) -> [String] {
+    private static func policies(_ plan: FirewallPlan, _ ours: String) -> [String] {
         var lines = [
             "chain pass {", "accept", "}",
             "chain deny {",
             "meta pkttype { broadcast, multicast } drop",
             "counter name iifname . ip saddr map @denied4",
             "counter name iifname . ip6 saddr map @denied6",
+            "jump \(Refusals.chain)",
             // An ICMP error does not end a connection that is open.
             "tcp flags & (syn | rst) == 0 reject with tcp reset",
             "reject with icmpx type admin-prohibited",
@@ -150,7 +152,9 @@ enum FirewallRules {
                 case .name, .domain: break
                 }
             }
-            for shape in policy.shapes {
+            // It would have been diverted if there were a proxy.
+            if policy.divertChain != nil { lines.append("meta l4proto tcp oifname != \(ours) goto deny") }
+            for shape in policy.shapes where !shape.isScoped {
                 lines.append("ip saddr . ip daddr @o4_\(shape.name) \(shape.condition)accept")
                 lines.append("ip6 saddr . ip6 daddr @o6_\(shape.name) \(shape.condition)accept")
             }
@@ -162,6 +166,7 @@ enum FirewallRules {
     private static func toHost(_ ours: String) -> [String] {
         [
             "chain input {", "type filter hook input priority filter; policy accept;",
+            "jump to_proxy",
             "iifname \(ours) goto to_this_host",
             "}",
             "chain to_this_host {",

@@ -48,14 +48,14 @@ struct FirewallScript {
             lines.append("flush table \(name)")
             guard let there = contents.tables[family] else { continue }
             for set in there.sets.sorted() where !set.hasPrefix("o4_") && !set.hasPrefix("o6_") {
-                lines.append("flush set \(name) \(set)")
+                if !Refusals.sets.contains(set) { lines.append("flush set \(name) \(set)") }
             }
             for map in there.maps.sorted() { lines.append("flush map \(name) \(map)") }
             let wanted = Set(shapeSets)
             for set in there.sets.sorted() where set.hasPrefix("o4_") || set.hasPrefix("o6_") {
                 if !wanted.contains(set) { lines.append("delete set \(name) \(set)") }
             }
-            let chains = Set(plan.ruled.map(\.chain))
+            let chains = Set(plan.ruled.map(\.chain)).union(plan.diverting.keys)
             for chain in there.chains.sorted() where chain.hasPrefix("p_") && !chains.contains(chain) {
                 lines.append("delete chain \(name) \(chain)")
             }
@@ -117,6 +117,7 @@ extension FirewallScript {
         machineSets()
         portSets()
         openingSets(recreates)
+        lines += Refusals.declarations
         lines += FirewallRules.routed(plan)
         lines.append("}")
     }
@@ -145,10 +146,13 @@ extension FirewallScript {
     }
 
     private mutating func machineSets() {
-        for chain in plan.ruled.map(\.chain) + ["pass", "deny"] { lines.append("chain \(chain) {\n}") }
+        for chain in plan.ruled.map(\.chain) + plan.diverting.keys.sorted() + ["pass", "deny"] {
+            lines.append("chain \(chain) {\n}")
+        }
         for version in ["4", "6"] {
             set("isolated\(version)", "ipv\(version)_addr", elements["isolated\(version)"] ?? [])
             set("to_host\(version)", "ipv\(version)_addr", elements["to_host\(version)"] ?? [])
+            map("divert\(version)", "ipv\(version)_addr : verdict", elements["divert\(version)"] ?? [])
             for (name, value) in [("denied\(version)", "counter"), ("egress\(version)", "verdict")] {
                 map(name, "ifname . ipv\(version)_addr : \(value)", elements[name] ?? [])
             }

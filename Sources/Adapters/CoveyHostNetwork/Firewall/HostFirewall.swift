@@ -41,12 +41,18 @@ package struct HostFirewall: Sendable {
     func nativeProblems() throws -> [String] {
         try survey().native.filter { $0.policy == "drop" }.compactMap { chain in
             let listing = try HostProgram.nft.run(["list", "chain", chain.family, chain.table, chain.name])
-            guard !String(decoding: listing.text, as: UTF8.self).contains(names.bridgePrefix) else { return nil }
+            let own = String(decoding: listing.text, as: UTF8.self).split(separator: "\n").filter {
+                $0.contains(names.bridgePrefix)
+            }
+            guard own.allSatisfy({ chain.hook == "input" && $0.contains("dport 53 ") }) else { return nil }
             let bridges = "\"\(names.bridgePrefix)*\""
             let (loss, rules) =
                 chain.hook == "forward"
                 ? ("network access", "`iifname \(bridges) accept` and `oifname \(bridges) accept`")
-                : ("DNS", "`iifname \(bridges) meta l4proto { tcp, udp } th dport 53 accept`")
+                : (
+                    "DNS",
+                    "`iifname \(bridges) meta l4proto { tcp, udp } th dport 53 accept` and `iifname \(bridges) ct status dnat accept`"
+                )
             return "nftables chain \(chain.family) \(chain.table) \(chain.name) drops by default, so VMs may have no "
                 + "\(loss): add \(rules) to it"
         }

@@ -20,9 +20,11 @@ struct IPTablesChain {
         guard output.isSuccess else { return nil }
         let lines = String(decoding: output.text, as: UTF8.self).split(separator: "\n").map { String($0) }
         let (prefix, bridges) = ("-A \(name) ", "\(names.bridgePrefix)+")
+        let diverted = "-i \(bridges) -p tcp -m conntrack --ctstate DNAT"
         let matches =
             name == "FORWARD"
-            ? ["-i \(bridges)", "-o \(bridges)"] : ["udp", "tcp"].map { "-i \(bridges) -p \($0) -m \($0) --dport 53" }
+            ? ["-i \(bridges)", "-o \(bridges)"]
+            : ["udp", "tcp"].map { "-i \(bridges) -p \($0) -m \($0) --dport 53" } + [diverted]
         self.program = program
         self.name = name
         hasDropPolicy = lines.contains("-P \(name) DROP")

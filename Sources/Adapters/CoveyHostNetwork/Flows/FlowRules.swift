@@ -31,6 +31,11 @@ struct FlowRules: Sendable {
     /// Whether an address is in one of Covey's networks, and not its gateway.
     func isGuest(_ address: IPAddress) -> Bool { isInside(address) && !isHost(address) }
 
+    /// The other end of a flow. For one that is diverted to the egress proxy, that is where the proxy connects to.
+    func peer(of flow: Flow) -> Flow.End { isDiverted(flow) ? flow.destination : flow.target }
+
+    private func isDiverted(_ flow: Flow) -> Bool { isHost(flow.target.address) && !isHost(flow.destination.address) }
+
     private func isInside(_ address: IPAddress) -> Bool { blocks.contains { $0.contains(address) } }
 
     private func isHost(_ address: IPAddress) -> Bool { address.isLoopback4 || hostAddresses.contains(address) }
@@ -86,30 +91,37 @@ struct FlowRules: Sendable {
 
     /// Flows to the host itself and the isolation of networks are checked by the firewall for every packet.
     private func isDenied(_ flow: Flow) -> Bool {
-        let target = flow.target.address
+        let target = peer(of: flow).address
         guard let owner = plan.owners[flow.source.address], let network = plan.network(of: flow.source.address),
             !isHost(target), plan.network(of: target)?.id != network.id
         else { return false }
         if !isInside(target) {
             if network.reach?.permits(target) == false { return true }
             // It began while the ruleset was flushed, and would never be masqueraded.
-            if flow.sender.address == flow.source.address, !flow.isAnswered { return true }
+            if flow.sender.address == flow.source.address, !flow.isAnswered, !isDiverted(flow) { return true }
         }
         switch owner.policy {
         case .open: return false
         case .closed: return true
-        case .only(let rules): return !allows(flow, of: owner, rules.filter { $0.fits(flow) })
+        case .only(let rules): return !allows(flow, of: owner, rules.filter { fits($0, flow) })
         }
+    }
+
+    private func fits(_ rule: EgressRule, _ flow: Flow) -> Bool {
+        guard rule.transport == nil || rule.transport == flow.transport, rule.http == nil || isDiverted(flow) else {
+            return false
+        }
+        return rule.ports.map { flow.transport != nil && $0.contains(peer(of: flow).port) } ?? true
     }
 
     /// - Parameter rules: Those of the owner's rules that have the flow's protocol and port.
     private func allows(_ flow: Flow, of owner: FlowHistory.Owner, _ rules: [EgressRule]) -> Bool {
-        let target = flow.target.address
+        let target = peer(of: flow).address
         let former = history.owners[flow.source.address] ?? owner
         if rules.contains(where: { $0.covers(target) }) || flow.isExpected && former == owner { return true }
         // The name may be unknown, but one of the former rules allowed the flow. It stays if all of those do.
         if case .only(let formerRules) = former.policy {
-            let candidates = formerRules.filter { $0.fits(flow) && ($0.isByName || $0.covers(target)) }
+            let candidates = formerRules.filter { fits($0, flow) && ($0.isByName || $0.covers(target)) }
             if !candidates.isEmpty, candidates.allSatisfy(rules.contains) { return true }
         }
         return history.names(of: target, for: owner.key).contains { name in rules.contains { $0.covers(name) } }
@@ -122,33 +134,6 @@ extension HostAddress {
         switch address {
         case .v4(let four): AddressBlock(.v4(IPv4Address(bits: four.bits & ~1)), length: length)
         case .v6(let six): AddressBlock(.v6(IPv6Address(high: six.high, low: six.low & ~1)), length: length)
-        }
-    }
-}
-
-extension EgressRule {
-    fileprivate var isByName: Bool {
-        switch target {
-        case .block: false
-        case .name, .domain: true
-        }
-    }
-
-    fileprivate func fits(_ flow: Flow) -> Bool {
-        guard transport == nil || transport == flow.transport else { return false }
-        return ports.map { flow.transport != nil && $0.contains(flow.target.port) } ?? true
-    }
-
-    fileprivate func covers(_ address: IPAddress) -> Bool {
-        guard case .block(let block) = target else { return false }
-        return block.contains(address)
-    }
-
-    fileprivate func covers(_ name: String) -> Bool {
-        switch target {
-        case .block: false
-        case .name(let wanted): name == wanted
-        case .domain(let domain): name.hasSuffix("." + domain)
         }
     }
 }

@@ -55,6 +55,11 @@ final class FlowSweep: Sendable {
         }
     }
 
+    /// A name for which an interface was given an address.
+    func name(of address: IPAddress, for key: InterfaceKey) -> String? {
+        state.withLock { $0.history.names(of: address, for: key).min() }
+    }
+
     /// Makes the flows agree with a plan that the firewall already holds. Calls must not overlap.
     ///
     /// - Parameters:
@@ -95,7 +100,7 @@ final class FlowSweep: Sendable {
         try socket.forEach { flow in
             guard !rules.isStale(flow) else { return stale.append(flow) }
             let source = flow.source.address
-            let target = flow.target.address
+            let target = rules.peer(of: flow).address
             if rules.isGuest(source) { peers[source, default: []].insert(target) }
             if rules.isGuest(target) { peers[target, default: []].insert(source) }
         }

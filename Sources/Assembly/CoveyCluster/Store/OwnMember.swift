@@ -147,7 +147,8 @@ package struct OwnMember: Sendable {
         member.troubles.map { trouble in
             let remedy = trouble.error.remedy.map { "; \($0)" } ?? ""
             return Condition(
-                type: .store + trouble.about.prefix(1).uppercased() + trouble.about.dropFirst(), state: .no,
+                type: ConditionType(
+                    rawValue: "Store" + trouble.about.prefix(1).uppercased() + trouble.about.dropFirst()), state: .no,
                 reason: trouble.error.code.rawValue, message: trouble.error.description + remedy,
                 since: now.advanced(by: .zero - trouble.lasting))
         }

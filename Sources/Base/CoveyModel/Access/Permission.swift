@@ -6,6 +6,8 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
         case task
         /// Backups, their stores and their schedules.
         case backup
+        /// Secrets. Using one is giving it to a VM, or controlling a VM that has one.
+        case secret
         /// The Prometheus metrics, which describe all tenants.
         case metrics
         /// Networks that reach the host or other tenants, chosen address blocks, and pulls from any address.
@@ -27,7 +29,7 @@ package struct Permission: Hashable, Comparable, Sendable, CustomStringConvertib
 
         /// What a tenant runs.
         package static let workloads: [Kind] = [
-            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .backup, .operation, .event,
+            .vm, .image, .kernel, .volume, .network, .snapshot, .pool, .task, .backup, .secret, .operation, .event,
         ]
 
         /// Whether it reaches beyond a tenant.

@@ -40,6 +40,7 @@ package struct MachineChange: Hashable, Sendable {
     package var environment: [String: String] = [:]
     /// Environment that they get no more.
     package var removedEnvironment: [String] = []
+    package var secrets = SecretChange()
     /// How long a stop may take before it is forced.
     package var stopTimeout: Duration?
     /// Whether it may not be deleted.
@@ -74,7 +75,13 @@ package struct MachineChange: Hashable, Sendable {
         let name = machine.metadata.name
         for volume in detach { try machine.spec.detach(volume, from: name) }
         for mount in attach { try machine.spec.attach(mount, to: name, limit: limit) }
+        for target in secrets.removed where !machine.spec.secrets.contains(where: { $0.target == target }) {
+            throw CoveyError(
+                .notFound, "vm \(name) has no secret at \(target)",
+                remedy: "name its variable or path, which covey vm inspect shows")
+        }
         assignValues(to: &machine.spec)
+        try machine.spec.checkSecrets()
         for key in removedLabels { machine.metadata.labels[key] = nil }
         machine.metadata.labels.merge(labels) { $1 }
         try life.apply(to: &machine.spec)
@@ -97,6 +104,7 @@ package struct MachineChange: Hashable, Sendable {
         if let stopTimeout { spec.stopTimeoutMilliseconds = stopTimeout.wholeMilliseconds }
         if let description { spec.description = description.isEmpty ? nil : description }
         for name in removedEnvironment { spec.environment[name] = nil }
+        secrets.apply(to: &spec)
         spec.environment.merge(environment) { $1 }
     }
 
@@ -193,6 +201,7 @@ extension MachineChange {
         parts += removedEnvironment.map { "no variable \($0)" }
         if let stopTimeout { parts.append("stop timeout \(stopTimeout.wholeMilliseconds)") }
         if let protected { parts.append("protected \(protected)") }
+        if !secrets.isEmpty { parts.append(secrets.description) }
         if !life.isEmpty { parts.append(life.description) }
         return parts.joined(separator: ", ")
     }

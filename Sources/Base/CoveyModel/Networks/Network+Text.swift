@@ -28,6 +28,10 @@ extension EgressRule: TextCoded {
     /// Reads `HOST[:PORT]`, `*.DOMAIN[:PORT]` or `CIDR[:PORT]`, each with `/tcp` or `/udp` behind it where one alone is
     /// meant; IPv6 stands in brackets before a port, and `PORT` may be `FIRST-LAST`. Nil for anything else.
     package init?(_ text: String) {
+        if let rule = Self.withScope(text) {
+            self = rule
+            return
+        }
         var rest = Substring(text)
         transport = TransportProtocol.strip(&rest)
         var place = rest
@@ -68,6 +72,7 @@ extension EgressRule: TextCoded {
             case .name(let name): name
             case .domain(let domain): "*.\(domain)"
             }
+        if let http { return http.text(host: text, port: ports?.lowerBound) }
         if let ports { text += ":" + PortRange.text(ports) }
         if let transport { text += "/" + transport.rawValue }
         return text

@@ -102,6 +102,8 @@ package struct EgressRule: Hashable, Sendable {
     package var ports: ClosedRange<UInt16>?
     /// The protocol; nil is every one.
     package var transport: TransportProtocol?
+    /// The only HTTP requests that it allows; nil allows any traffic.
+    package var http: HTTPScope?
 
     /// Makes a rule.
     package init(target: Target, ports: ClosedRange<UInt16>? = nil, transport: TransportProtocol? = nil) {

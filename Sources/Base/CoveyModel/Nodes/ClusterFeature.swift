@@ -25,6 +25,8 @@ package enum ClusterFeature: String, CaseIterable, Sendable {
     case driverChoice = "driver-choice"
     /// Shared kernels, bind mounts, and a VM's own groups, resolver and access to its host.
     case sharedKernels = "shared-kernels"
+    /// Secrets, header rules, and egress rules for HTTP methods and paths.
+    case secrets
 
     /// What this version reports.
     package static let supported = allCases.map(\.rawValue)

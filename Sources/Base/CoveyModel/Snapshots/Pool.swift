@@ -90,6 +90,7 @@ package struct PoolClaim: Hashable, Sendable {
     package var onExpiry: ExpiryAction?
     /// False keeps the snapshot's ``RuntimeOptions/isolated``.
     package var isolated = false
+    package var secrets = SecretChange()
 
     /// A claim that changes nothing else.
     package init(removeWhenStopped: Bool = false) { self.removeWhenStopped = removeWhenStopped }
@@ -97,6 +98,7 @@ package struct PoolClaim: Hashable, Sendable {
     /// Changes a spec, except for its expiry.
     package func apply(to spec: inout MachineSpec) {
         (spec.removeWhenStopped, spec.commandExec) = (removeWhenStopped, commandExec)
+        secrets.apply(to: &spec)
         spec.environment.merge(environment) { $1 }
         spec.egress = egress ?? spec.egress
         spec.onExpiry = onExpiry

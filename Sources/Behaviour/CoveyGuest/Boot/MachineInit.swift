@@ -103,12 +103,14 @@ package final class MachineInit: MachineDuties {
         attempt(MachineNetwork.loopback)
         resolverOptions = configuration.runtime?.resolver
         try change(configuration.network, hostname: configuration.hostname)
-        TrustedCertificates.install(configuration.certificates)
+        let trusted = configuration.secrets.certificates
+        TrustedCertificates.install(trusted.isEmpty ? configuration.certificates : trusted)
         if !hasInit { KernelParameters.setContainerDefaults() }
         try KernelParameters.set(configuration.runtime?.sysctls ?? [:])
         // The machine's purpose does not wait for it; an agent beside an init goes on with this loop.
         loop.after(.seconds(1)) { [weak self] in self?.tellFreeMemory() }
         try GivenFiles.write(configuration.files)
+        try SecretFiles.install(configuration.secrets.files)
         do throws(SystemError) {
             if let limits = configuration.limits { try MemberGroup(creating: limits).enter() }
             if let path = configuration.runtime?.dockerSocket { try GuestAccept.listen(at: .socket(path)) }
@@ -129,6 +131,11 @@ package final class MachineInit: MachineDuties {
 
     package func setNetwork(_ network: GuestNetwork, hostname: String?) throws(CoveyError) {
         try change(network, hostname: hostname)
+    }
+
+    package func setSecrets(_ secrets: GuestSecrets) throws(CoveyError) {
+        TrustedCertificates.update(secrets.certificates)
+        try SecretFiles.install(secrets.files)
     }
 
     /// Sets name, interfaces and files. What cannot be set at all is an error, and leaves the files as they were.

@@ -48,6 +48,14 @@ enum TrustedCertificates {
         }
     }
 
+    /// Installs certificates in a running VM, unless it has just these.
+    static func update(_ certificates: [String]) {
+        // The file is missing if none was installed.
+        if !certificates.isEmpty, (try? readText(own)) != certificates.flatMap(blocks).joined() {
+            install(certificates)
+        }
+    }
+
     /// Where programs that look elsewhere find the certificates, by the variables that they heed.
     static var environment: [String: String] {
         let bundle = stores.first { fileExists($0.bundle) }?.bundle ?? own

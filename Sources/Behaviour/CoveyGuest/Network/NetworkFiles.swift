@@ -46,7 +46,7 @@ enum NetworkFiles {
     }
 
     /// Mounts a file over another unless it is there; where there is none, an empty one is made to mount over.
-    private static func show(_ source: String, at target: String) throws(SystemError) {
+    static func show(_ source: String, at target: String) throws(SystemError) {
         let ours = try identity(source)
         if let there = try? identity(target), there == ours { return }
         if (try? identity(target)) == nil {

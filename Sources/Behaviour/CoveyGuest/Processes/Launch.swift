@@ -19,6 +19,8 @@ struct ProgramDefaults {
     /// Whether the VM has neither a main process nor an init.
     var isIdle = false
     var oomKills: OOMWatch?
+    /// ``environment`` without the secrets.
+    var configuredEnvironment: [String: String] = [:]
 
     /// ``main`` if it is to start this request.
     func main(for request: GuestExecRequest) -> MainProcess? {
@@ -35,6 +37,8 @@ extension ProgramDefaults {
         let trusted = configuration.certificates.isEmpty ? [:] : TrustedCertificates.environment
         environment = trusted.merging(configuration.image.environment) { $1 }
             .merging(configuration.environment) { $1 }
+        configuredEnvironment = environment
+        set(configuration.secrets)
         let runtime = configuration.runtime ?? RuntimeOptions()
         folder = runtime.workingDirectory ?? configuration.image.workingDirectory
         user = runtime.user ?? configuration.image.user
@@ -46,6 +50,11 @@ extension ProgramDefaults {
             main = MainProcess(noInit: runtime.noInit, needsNamespace: configuration.hidesOtherProcesses)
         }
         self.resetsOOMScore = resetsOOMScore
+    }
+
+    mutating func set(_ secrets: GuestSecrets) {
+        let trusted = secrets.certificates.isEmpty ? [:] : TrustedCertificates.environment
+        environment = trusted.merging(configuredEnvironment) { $1 }.merging(secrets.variables) { $1 }
     }
 }
 

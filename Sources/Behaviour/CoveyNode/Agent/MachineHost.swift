@@ -57,6 +57,12 @@ package struct MachineHost: Sendable {
     package var network: any NetworkHost
     /// Answers machines' names.
     package var names: any NameService
+    /// Decrypts secrets; nil gives VMs none.
+    package var secretKeys: (any SecretKeyRing)?
+    /// Nil checks name rules by address only.
+    package var proxy: (any EgressProxy)?
+    /// What feeds the VMs' logs of connections.
+    package var connections: [any ConnectionSource] = []
     /// Time.
     package var clock: NodeClock
     /// Where tests let the agent die.

@@ -93,6 +93,7 @@ package final class NodeAgent: Sendable {
     var channels: ExecChannels { services.channels }
     var copyGuests: CopyGuests { services.copyGuests }
     var networks: NetworkController { services.networks }
+    var secrets: NodeSecrets? { services.secrets }
     private var early: EarlyOperations { services.early }
 
     /// Works until the task is cancelled. Errors: the store cannot be read at all.
@@ -141,6 +142,14 @@ package final class NodeAgent: Sendable {
             group.addTask { try await self.services.defaultTemplates.run() }
             group.addTask { try await self.taskOutputs.run() }
             group.addTask { try await self.networks.run() }
+            if let secrets {
+                group.addTask { try await secrets.run { try await self.networks.reconcile() } }
+                group.addTask {
+                    for await id in secrets.changes.stream {
+                        if let id { self.worker(id)?.vm.post(Reconcile()) } else { self.wakeActive() }
+                    }
+                }
+            }
             group.addTask { try await self.watchOperations(after: unfinished) }
             group.addTask { try await self.resync() }
             if services.host.peers != nil {

@@ -78,4 +78,7 @@ extension InstanceID {
 
     /// The uid of the VMM that boots a boot template: the slot before it.
     var bootTemplateUser: UInt32 { user(slot: 65534) }
+
+    /// The uid of the egress proxy.
+    package var proxyUser: UInt32 { user(slot: 65533) }
 }

@@ -12,6 +12,7 @@ final class NodeServices: Sendable {
     let channels: ExecChannels
     let hostKeys: HostKeys
     let networks: NetworkController
+    let secrets: NodeSecrets?
     let volumeDisks: VolumeDisks
     let layers: DiskLayers
     let rootDisks: RootDiskProvider
@@ -48,9 +49,14 @@ final class NodeServices: Sendable {
         channels = ExecChannels(layout: node.layout, pool: node.pool, clock: node.clock, disk: disk)
         taskOutputs = TaskOutputs(node: node, tasks: repositories.tasks, channels: channels)
         hostKeys = HostKeys(node: node, generate: host.makeHostKey)
+        secrets = host.secretKeys.map { [node] in NodeSecrets(node, vault: SecretVault(repositories, keys: $0)) }
+        var egress: ProxyController?
+        if let secrets, let proxy = host.proxy {
+            egress = ProxyController(proxy: proxy, secrets: secrets, settings: host.settings)
+        }
         networks = NetworkController(
             node, repositories: repositories, machines: machines, host: host.network,
-            names: host.names)
+            names: host.names, egress: egress, connections: ConnectionLogs(node: node, sources: host.connections))
         volumeDisks = VolumeDisks(node, records: repositories.volumes, library: host.volumes, gate: volumeGate)
         layers = DiskLayers(node, disks: host.disks, images: host.images)
         templates = Templates(node, memories: host.memories, disks: host.disks, layers: layers)

@@ -71,7 +71,8 @@ extension MachineWorker {
         let departure = Departure(
             vm: vm, loans: services.loans, gate: services.volumeGate, channels: channels, disks: host.disks,
             volumes: host.volumes, layers: layers)
-        let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + extraHooks)
+        let secrets: [any MachineHook] = services.secrets.map { [SecretsHook(vm, secrets: $0)] } ?? []
+        let hooks = Hooks(Self.clusterHooks(vm, services, saved, departure) + registered + secrets + extraHooks)
 
         let cleanup = RunCleanup(
             vm, hooks: hooks, drivers: drivers, kernels: services.kernels, disks: host.disks, channels: channels,
@@ -79,7 +80,8 @@ extension MachineWorker {
         let runner = RunSupervisor(
             vm, hooks: hooks, cleanup: cleanup, channels: channels, guests: host.guests, supervisor: host.supervisor,
             operations: operations,
-            setup: GuestSetup(vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts))
+            setup: GuestSetup(
+                vm: vm, hooks: hooks, networks: networks, artifacts: services.artifacts, secrets: services.secrets))
         let revert = VolumeRevert(vm: vm, snapshots: files, layers: layers, images: host.images)
         let starter = RunStarter(
             vm, hooks: hooks, runner: runner, saved: saved, fork: fork, shares: shares, channels: channels,

@@ -12,12 +12,14 @@ internal import Logging
 actor NetworkController {
     private let node: NodeContext
     private let records: Networks
-    private let nodes: Nodes
+    private let conditions: NetworkConditions
     private let tenants: Tenants
     let machines: NodeMachines
     private let host: any NetworkHost
     private let names: any NameService
     private let clusterPortWatch: ClusterPortWatch
+    private let egress: ProxyController?
+    let connections: ConnectionLogs
 
     /// Networks that were seen.
     private var networks: [NetworkID: Network] = [:]
@@ -41,10 +43,7 @@ actor NetworkController {
     private var isSettled = false { didSet { generationsChanged.notify() } }
     /// What the host could not carry.
     private var problems: [NetworkProblem] = []
-    /// What was said of the node last.
-    private var said: [String] = []
-    /// Packets that were refused when they were last looked at.
-    private var denied: [MachineID: UInt64] = [:]
+    private var diversion = Diversion()
 
     /// What the host carries, as far as is known; nil where it has to be looked at again.
     private var held: NetworkState?
@@ -63,10 +62,14 @@ actor NetworkController {
 
     init(
         _ node: NodeContext, repositories: Repositories, machines: NodeMachines, host: any NetworkHost,
-        names: any NameService
+        names: any NameService, egress: ProxyController?, connections: ConnectionLogs
     ) {
+        self.egress = egress
+        self.connections = connections
         self.node = node
-        (records, nodes, tenants) = (repositories.networks, repositories.nodes, repositories.tenants)
+        records = repositories.networks
+        tenants = repositories.tenants
+        conditions = NetworkConditions(node, nodes: repositories.nodes, machines: machines, host: host, names: names)
         self.machines = machines
         self.host = host
         self.names = names
@@ -101,6 +104,7 @@ actor NetworkController {
         changes += 1
         do {
             try await settle()
+            if let problem = diversion.problem, diversion.ports[id] != nil { throw problem }
             let mine = Set(interfaces.map(\.key))
             if let problem = problems.first(where: { $0.key.map(mine.contains) ?? false }) { throw problem.error }
             let ids = Set(interfaces.map(\.network))
@@ -135,12 +139,15 @@ actor NetworkController {
     /// Takes a machine's interfaces from the host; idempotent. A host that refuses keeps no machine from being removed:
     /// it is said on the node, and the next look takes away what is left.
     func release(_ id: MachineID) async {
+        // The firewall knows only addresses.
+        if carried[id]?.contains(where: { $0.egress ?? networks[$0.network]?.spec.egress != .open }) == true {
+            await connections.collect()
+        }
         for interface in carried.removeValue(forKey: id) ?? [] {
             lastUse[interface.network] = problems.isEmpty ? node.clock.uptime() : nil
         }
         updateDNS(of: id)
         apartMachines.remove(id)
-        denied[id] = nil
         guard state != held else { return }
         changes += 1
         await settleOrSay()
@@ -179,6 +186,12 @@ actor NetworkController {
         _ = try await generationsChanged.wait(Self.limit, "applying the network change") {
             await self.hasSeen(id, generation) ? true : nil
         }
+        try await settle()
+    }
+
+    /// Applies a change of something other than a VM or a network.
+    func reconcile() async throws {
+        changes += 1
         try await settle()
     }
 
@@ -276,6 +289,7 @@ actor NetworkController {
             group.addTask { try await self.followTenants() }
             group.addTask { try await self.clusterPortWatch.run { await self.changed($0) } }
             group.addTask { try await self.lookRegularly() }
+            if let egress { group.addTask { try await self.keepRunning(egress.proxy) } }
             try await group.waitForAll()
         }
     }
@@ -286,6 +300,18 @@ actor NetworkController {
         } reconcile: { _ in
             await self.settleOrSay()
             return nil
+        }
+    }
+
+    private func keepRunning(_ proxy: any EgressProxy) async throws {
+        while true {
+            do {
+                try await proxy.waitForFailure()
+                node.logger.error("the egress proxy has exited, and is started again")
+                changes += 1
+                await settleOrSay()
+            } catch { try Task.checkCancellation() }
+            try await node.clock.sleep(.seconds(1))
         }
     }
 
@@ -327,6 +353,7 @@ actor NetworkController {
         while true {
             do { try await node.clock.sleep(Self.interval) } catch {
                 await removeIdleBridges()
+                await Task { [connections] in await connections.collect() }.value
                 throw error
             }
             lastUse = lastUse.filter { node.clock.uptime() - $0.value < Self.interval / 2 }
@@ -335,7 +362,9 @@ actor NetworkController {
             changes += 1
             await settleOrSay()
             await sayOnNode()
-            await sayDenied()
+            // The next round reads them again.
+            if let figures = try? await figures() { await conditions.reportDenied(figures) }
+            await connections.collect()
         }
     }
 
@@ -367,6 +396,7 @@ actor NetworkController {
         state.overlay?.remotes.removeAll { !used.contains($0.network) }
         state.overlay?.remotes += clusterPorts?.remotes ?? []
         state.clusterPorts = clusterPorts
+        diversion.apply(to: &state)
         return state
     }
 
@@ -391,11 +421,17 @@ actor NetworkController {
         defer { round = nil }
         // On a single host, connections need no path between nodes.
         drain.keep(remote.map { $0.interfaces + named.values.joined() } ?? [])
-        let (at, state, host) = (changes, state, host)
+        let at = changes
+        var state = state
+        if let egress {
+            diversion = try await egress.reconcile(state, after: diversion)
+            diversion.apply(to: &state)
+        }
         if held == nil || !problems.isEmpty { dns.reset() }
         if state != held {
             held = nil
             let found = try await withDeadline(NetworkController.limit, "configuring host networking") {
+                [host, state] in
                 try await host.apply(state)
             }
             held = state
@@ -425,56 +461,13 @@ actor NetworkController {
         await sayOnNode()
         let hurt = Dictionary(found.compactMap { problem in problem.key.map { ($0.machine, problem.error) } }) { $1 }
         for id in carried.keys.sorted() {
-            await update(id, .networkReady, hurt[id].map { ("NotCarried", "\($0)") })
+            await conditions.update(id, .networkReady, hurt[id].map { ("NotCarried", "\($0)") })
         }
     }
 
-    /// Says in a machine's conditions that packets of it were refused, once they were.
-    private func sayDenied() async {
-        guard !carried.isEmpty, let all = try? await host.figures() else { return }
-        for (id, interfaces) in carried.sorted(by: { $0.key < $1.key }) {
-            let figures = interfaces.compactMap { all[$0.key] }
-            let count = figures.reduce(0) { $0 + $1.deniedPackets }
-            guard count != denied[id, default: 0] else { continue }
-            denied[id] = count
-            await update(
-                id, .egressDenied, ("Refused", "\(count) packets were denied by the egress policy"))
-        }
-    }
-
-    private func update(_ id: MachineID, _ type: ConditionType, _ fact: (reason: String, message: String)?) async {
-        do {
-            try await machines.writer(id).updateStatus { [now = node.clock.now()] status in
-                guard let fact else { return status.conditions.clear(type) }
-                let state: Condition.State = type == .networkReady ? .no : .yes
-                status.conditions.set(
-                    Condition(type: type, state: state, reason: fact.reason, message: fact.message, since: now))
-            }
-        } catch {
-            node.logger.debug("cannot store a condition", metadata: ["vm": "\(id)", "error": "\(error)"])
-        }
-    }
-
-    /// Says in the node's conditions what its networks lack: what could not be changed, what the host cannot do, and
-    /// where names are answered by somebody else.
     private func sayOnNode(failure: String? = nil) async {
-        // Whoever turned networks off knows.
-        guard !(host is NoNetworks) else { return }
-        let lacks = [failure].compactMap { $0 } + problems.map { "\($0.error)" }
-        let remarks = lacks + (await host.facts().problems) + (await names.problems())
-        guard remarks != said else { return }
-        do {
-            try await nodes.updateStatus(node.id) { [now = node.clock.now()] status in
-                guard !remarks.isEmpty else { return status.conditions.clear(.networksReady) }
-                status.conditions.set(
-                    Condition(
-                        type: .networksReady, state: .no, reason: "NotAsWanted",
-                        message: remarks.prefix(5).joined(separator: "; "), since: now))
-            }
-            said = remarks
-        } catch {
-            node.logger.debug("cannot store a condition", metadata: ["error": "\(error)"])
-        }
+        await conditions.reportOnNode(
+            [failure, diversion.problem.map { "\($0)" }].compactMap(\.self) + problems.map { "\($0.error)" })
     }
 
     private func interfaces(of machine: VirtualMachine) async throws -> [HostedInterface] {

@@ -41,6 +41,8 @@ extension VirtualMachine {
                 receives: spec.networkLimit, aliases: attachment.aliases)
             interface.isIsolated = spec.runtime?.isolated == true
             interface.reachesHost = spec.runtime?.reachesHost == true
+            interface.secrets = spec.secretNames
+            interface.headers = spec.headerRules
             return interface
         }
     }

@@ -41,8 +41,8 @@ extension KeySpace {
 
     /// Whether a key says who may read data. A backup store does, since schedules send disks to it.
     static func grantsAccess(_ key: StoreKey) -> Bool {
-        [access, shares, resources(.backupStore, nil), names(.backupStore), owners(.backupStore), allBackupCredentials]
-            .contains(where: key.hasPrefix)
+        let records = [ResourceKind.backupStore, .secret].flatMap { [resources($0, nil), names($0), owners($0)] }
+        return ([access, shares, allBackupCredentials, vault] + records).contains(where: key.hasPrefix)
     }
 
     /// The key of the tenant, image or kernel that a key gives access to; nil if that always exists.

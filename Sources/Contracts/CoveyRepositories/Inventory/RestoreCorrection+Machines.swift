@@ -151,7 +151,7 @@ extension RestoreCorrection {
             return
         }
         status.runGeneration = status.suspended?.runGeneration ?? max(status.runGeneration, found.run)
-        for type in ["Ready", "Healthy", "GuestReachable"] { status.conditions.clear(type) }
+        for type in [ConditionType.ready, .healthy, .guestReachable] { status.conditions.clear(type) }
         // A VM that ran at the time of the backup starts again, as after a reboot of its host.
         if !wasDown { (status.phase, status.lastEnd, status.endedAt) = (.stopped, .hostDown, core.now()) }
     }

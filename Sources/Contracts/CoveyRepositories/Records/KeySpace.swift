@@ -12,6 +12,7 @@ package enum ResourceKind: String, Sendable, CaseIterable {
     case pool
     case task
     case backupStore = "backup-store"
+    case secret
 }
 
 /// The table of keys, and the only place that knows them: `docs/adr/0003-keys.md`.
@@ -181,6 +182,12 @@ enum KeySpace {
 
     static let allBackupCredentials: StoreKey = "credentials/backup-store/"
     static func backupCredentials(_ store: Identifier<BackupStore>) -> StoreKey { "\(allBackupCredentials)\(store)" }
+
+    /// All that is encrypted with a secret key, and the id of the current key.
+    static let vault: StoreKey = "vault/"
+    static let secretKey: StoreKey = "vault/key"
+    static let proxyCA: StoreKey = "vault/proxy-ca"
+    static func secretValue(_ secret: Identifier<Secret>) -> StoreKey { "vault/value/\(secret)" }
 
     static func defaultKernel(_ tenant: String) -> StoreKey { "default/kernel/\(escaped(tenant))" }
 

@@ -184,8 +184,10 @@ extension PoolClaim {
             labels.map { "label \($0)=\($1)" } + environment.map { "env \($0)=\($1)" }
             + [ttl.map { "ttl \($0.wholeMilliseconds)" }, egress.map { "egress \($0)" }].compactMap(\.self)
         let command = commandExec.map { ["command \($0)"] } ?? []
+        let given = secrets.isEmpty ? [] : [secrets.description]
         let more = annotations.map { "annotation \($0)=\($1)" } + (onExpiry.map { ["on expiry \($0.rawValue)"] } ?? [])
         return ["\(removeWhenStopped)"] + options.sorted() + command + more.sorted() + (isolated ? ["isolated"] : [])
+            + given
     }
 }
 

@@ -78,6 +78,7 @@ package struct TaskQueue: Sendable {
             ) { machine, draft in
                 (machine.record.spec.task, machine.record.spec.placement) = (assignment, spec.placement)
                 machine.record.labels.merge(metadata.labels) { $1 }
+                SecretChange(added: spec.secrets).apply(to: &machine.record.spec)
                 try await begin(machine.record.id, &draft)
             }
             if taken != nil { return }

@@ -53,6 +53,7 @@ package struct StoreRestore: Sendable {
         try await PendingDeletions(repositories).callOff()
         try await removeAccessToUnknown(core)
         try await repositories.backupStores.remove(outside: repositories.tenants.list())
+        try await repositories.secrets.remove(outside: repositories.tenants.list())
         try await StoreFilling(store).publish(incarnation, of: origin, replacing: replaced)
         try await repositories.nodes.raiseEpochs()
     }

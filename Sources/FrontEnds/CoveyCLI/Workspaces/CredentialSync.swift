@@ -37,6 +37,12 @@ enum KnownCredentials {
         "registries": [".docker/config.json", ".config/containers/auth.json"],
     ]
 
+    /// Whether a file is a login whose refresh token can be used only once, so that one copy signs the other out.
+    static func rotates(_ path: String, content: [UInt8]) -> Bool {
+        ["claude", "codex"].flatMap { files[$0] ?? [] }.contains { path.hasSuffix("/" + $0) }
+            && ["refreshToken", "refresh_token"].contains { content.contains(Array($0.utf8)) }
+    }
+
     /// The files that the configuration lists.
     ///
     /// - Parameter home: The home here.
@@ -97,6 +103,11 @@ struct CredentialSync: Sendable {
         for file in files {
             let target = able.path(file.target)
             guard let bytes = try await pool.run({ try CredentialSync.content(of: file) }) else { continue }
+            if KnownCredentials.rotates(file.source, content: bytes) {
+                note(
+                    "warning: \(file.source) has a refresh token that rotates, so using the copy may sign you out here; "
+                        + "prefer an API key with --secret")
+            }
             var folder = ""
             for name in parentFolder(target).split(separator: "/") {
                 folder += "\(name)/"

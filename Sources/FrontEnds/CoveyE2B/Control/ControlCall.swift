@@ -66,6 +66,11 @@ struct ControlCall: Sendable {
             try body.allow()
         case "POST /sandboxes/*/snapshots": try await SnapshotRoutes(call: self).create(of: sandbox(id))
         case "GET /snapshots": try await SnapshotRoutes(call: self).list()
+        case "POST /secrets": try await SecretRoutes(call: self).create()
+        case "GET /secrets": try await SecretRoutes(call: self).list()
+        case "GET /secrets/*": try await SecretRoutes(call: self).get(id)
+        case "POST /secrets/*": try await SecretRoutes(call: self).update(id)
+        case "DELETE /secrets/*": try await SecretRoutes(call: self).delete(id)
         case let route: throw CoveyError.refusing(route, "docs/HOWTO-sandboxes.md lists the alternatives")
         }
         if !exchange.hasBegun { try await exchange.reply(.noContent, nil) }
@@ -141,8 +146,10 @@ struct ControlCall: Sendable {
     }
 
     private func setRules(_ sandbox: Sandbox) async throws {
-        try body.allow("allowOut", "denyOut", "allow_internet_access")
+        try body.allow("allowOut", "denyOut", "allow_internet_access", "rules")
         var change = MachineChange()
+        let headers = try NetworkRules.headers(body)
+        if headers != sandbox.machine.spec.headerRules { change.secrets.headers = headers }
         change.egress =
             try NetworkRules.policy(body, allowsInternet: body.flag("allow_internet_access", default: true)).map {
                 .policy($0)

@@ -1,8 +1,9 @@
 internal import CoveyHTTP
 internal import CoveyModel
 
-/// E2B's lists of allowed and denied destinations, as an egress policy.
+/// E2B's lists of allowed and denied destinations, as an egress policy, and its rules as header rules.
 enum NetworkRules {
+    static let secretPrefix = "${e2b.secrets."
     private static let everything = "0.0.0.0/0"
 
     /// Nil if nothing is denied: what is allowed then changes nothing.
@@ -22,6 +23,38 @@ enum NetworkRules {
                 "denyOut without \(everything)", "deny \(everything), and list what is needed in allowOut")
         }
         return nil
+    }
+
+    static func headers(_ network: Fields) throws -> [HeaderRule] {
+        let hosts = try network.object("rules")
+        var headers: [HeaderRule] = []
+        for host in hosts.members.keys.sorted() {
+            for rule in try hosts.objects(host) {
+                try rule.allow("transform")
+                let transform = try rule.object("transform")
+                try transform.allow("headers")
+                for (name, text) in try transform.pairs("headers").sorted(by: <) {
+                    var header = HeaderRule(
+                        host: try HostPattern(checking: host), name: name,
+                        value: text.replacing(secretPrefix, with: HeaderRule.referencePrefix))
+                    guard !header.value.contains("${e2b.") else {
+                        throw CoveyError.refusing("an identity token in a rule", "use a secret")
+                    }
+                    header.value =
+                        header.expanded { "\(HeaderRule.referencePrefix)\($0.lowercased())}" } ?? header.value
+                    headers.append(header)
+                }
+            }
+        }
+        return headers
+    }
+
+    static func json(of spec: MachineSpec) -> JSONValue {
+        let rules = Dictionary(grouping: spec.headerRules, by: \.host.description).mapValues { rules -> JSONValue in
+            let headers = rules.map { ($0.name, $0.value.replacing(HeaderRule.referencePrefix, with: secretPrefix)) }
+            return .array([["transform": .fields(["headers": Dictionary(headers) { $1 }])]])
+        }
+        return rules.isEmpty ? json(spec.egress) : json(spec.egress).with(["rules": JSONValue.object(rules)])
     }
 
     static func json(_ policy: EgressPolicy?) -> JSONValue {

@@ -22,6 +22,8 @@ struct SandboxCreation {
         claim.ttlFromStart = true
         claim.onExpiry = options.onExpiry
         claim.isolated = true
+        let headers = try NetworkRules.headers(body.object("network"))
+        if !headers.isEmpty { claim.secrets.headers = headers }
         claim.egress = try NetworkRules.policy(
             body.object("network"), allowsInternet: body.flag("allow_internet_access", default: true))
     }
@@ -94,6 +96,7 @@ struct SandboxCreation {
         vm.ttl = claim.ttl
         vm.onExpiry = claim.onExpiry
         vm.egress = claim.egress
+        vm.runtimeOptions.headers = claim.secrets.headers ?? []
         return try await client.machines.create(vm, requestID: id)
     }
 

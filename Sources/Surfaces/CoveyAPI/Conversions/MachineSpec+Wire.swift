@@ -313,6 +313,7 @@ extension Covey_V1_UpdateVirtualMachineRequest {
         if let description = model.description { description_p = description }
         environment = model.environment
         removedEnvironment = model.removedEnvironment
+        if !model.secrets.isEmpty { secrets = Covey_V1_SecretChange(model.secrets) }
         driver = model.driver.wire
         if let limit = model.stopTimeout {
             stopTimeout = Google_Protobuf_Duration(milliseconds: limit.wholeMilliseconds)
@@ -367,6 +368,7 @@ extension MachineChange {
         if message.hasDescription_p { description = message.description_p }
         environment = message.environment
         removedEnvironment = message.removedEnvironment
+        secrets = try SecretChange(message.secrets)
         driver = try DriverChoice.optional(message.driver, "driver")
         if message.hasStopTimeout {
             stopTimeout = .milliseconds(try message.stopTimeout.milliseconds("stop_timeout"))

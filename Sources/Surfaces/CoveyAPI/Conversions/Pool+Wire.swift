@@ -41,6 +41,7 @@ extension Covey_V1_TakeFromPoolRequest {
         if let ttl = claim.ttl { self.ttl = .init(milliseconds: ttl.wholeMilliseconds) }
         if let egress = claim.egress { self.egress = egress.description }
         ttlFromStart = claim.ttlFromStart
+        if !claim.secrets.isEmpty { secrets = Covey_V1_SecretChange(claim.secrets) }
         if let exec = claim.commandExec { commandExec = exec }
         (annotations, onExpiry, isolated) = (claim.annotations, claim.onExpiry.wire, claim.isolated)
     }
@@ -56,6 +57,7 @@ extension PoolClaim {
         if message.hasCommandExec { commandExec = message.commandExec }
         (annotations, onExpiry) = (message.annotations, try ExpiryAction.optional(message.onExpiry, "on_expiry"))
         isolated = message.isolated
+        secrets = try SecretChange(message.secrets)
         ttlFromStart = message.ttlFromStart
     }
 }
@@ -67,6 +69,7 @@ extension Covey_V1_RestoreSnapshotRequest {
             .with {
                 ($0.labels, $0.environment, $0.annotations, $0.onExpiry) = (labels, environment, annotations, onExpiry)
                 $0.isolated = isolated
+                if hasSecrets { $0.secrets = secrets }
                 $0.ttlFromStart = ttlFromStart
                 if hasTtl { $0.ttl = ttl }
                 if hasEgress { $0.egress = egress }
@@ -75,6 +78,7 @@ extension Covey_V1_RestoreSnapshotRequest {
         set(new) {
             (labels, environment, annotations, onExpiry) = (new.labels, new.environment, new.annotations, new.onExpiry)
             isolated = new.isolated
+            if new.hasSecrets { secrets = new.secrets }
             ttlFromStart = new.ttlFromStart
             if new.hasTtl { ttl = new.ttl }
             if new.hasEgress { egress = new.egress }

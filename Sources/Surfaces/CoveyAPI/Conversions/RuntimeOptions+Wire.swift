@@ -29,6 +29,8 @@ extension Covey_V1_RuntimeOptions {
         noCommand = model.noCommand
         isolated = model.isolated
         groups = model.groups
+        secrets = model.secrets.map(\.description)
+        headers = model.headers.map { Covey_V1_HeaderRule($0) }
         reachesHost = model.reachesHost
         if let options = model.resolver { resolver = Covey_V1_ResolverOptions(options) }
         if let sharing = model.kernelSharing { kernelSharing = Covey_V1_KernelSharing(sharing) }
@@ -55,6 +57,8 @@ extension RuntimeOptions {
         noCommand = message.noCommand
         isolated = message.isolated
         groups = message.groups
+        secrets = try message.secrets.map { text throws(CoveyError) in try SecretUse(wire: text, "secrets") }
+        headers = try message.headers.map(HeaderRule.init(message:))
         reachesHost = message.reachesHost
         if message.hasResolver { resolver = try ResolverOptions(message.resolver) }
         if message.hasKernelSharing { kernelSharing = try KernelSharing(message.kernelSharing) }

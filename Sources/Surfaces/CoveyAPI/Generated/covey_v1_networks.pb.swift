@@ -90,7 +90,8 @@ package nonisolated struct Covey_V1_NetworkSpec: Sendable {
   package var reachesHost: Bool = false
 
   /// The egress policy: `open`, `closed`, or comma-separated rules. A rule is `HOST[:PORT]`, `*.DOMAIN[:PORT]` or
-  /// `CIDR[:PORT]`, optionally followed by `/tcp` or `/udp`. PORT may be a range, `FIRST-LAST`.
+  /// `CIDR[:PORT]`, optionally followed by `/tcp` or `/udp`. PORT may be a range, `FIRST-LAST`. A rule of the form
+  /// `[METHOD|METHOD ]https://HOST[:PORT][/PATH[*]]` allows only those HTTP requests.
   package var egress: String = String()
 
   package var deleting: Bool = false

@@ -236,85 +236,126 @@ package nonisolated struct Covey_V1_DeletePoolResponse: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_TakeFromPoolRequest: Sendable {
+package nonisolated struct Covey_V1_TakeFromPoolRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
-  package var requestID: String = String()
+  package var requestID: String {
+    get {_storage._requestID}
+    set {_uniqueStorage()._requestID = newValue}
+  }
 
   /// The pool.
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   /// The claimed VM's name. Default: generated from the pool's name.
   package var newName: String {
-    get {_newName ?? String()}
-    set {_newName = newValue}
+    get {_storage._newName ?? String()}
+    set {_uniqueStorage()._newName = newValue}
   }
   /// Returns true if `newName` has been explicitly set.
-  package var hasNewName: Bool {self._newName != nil}
+  package var hasNewName: Bool {_storage._newName != nil}
   /// Clears the value of `newName`. Subsequent reads from it will return its default value.
-  package mutating func clearNewName() {self._newName = nil}
+  package mutating func clearNewName() {_uniqueStorage()._newName = nil}
 
   /// Deletes the VM when it stops.
-  package var removeWhenStopped: Bool = false
+  package var removeWhenStopped: Bool {
+    get {_storage._removeWhenStopped}
+    set {_uniqueStorage()._removeWhenStopped = newValue}
+  }
 
   /// Labels of the VM.
-  package var labels: Dictionary<String,String> = [:]
+  package var labels: Dictionary<String,String> {
+    get {_storage._labels}
+    set {_uniqueStorage()._labels = newValue}
+  }
 
   /// Variables for processes that are started after the claim, added to those of the snapshot.
-  package var environment: Dictionary<String,String> = [:]
+  package var environment: Dictionary<String,String> {
+    get {_storage._environment}
+    set {_uniqueStorage()._environment = newValue}
+  }
 
   /// Deletes the VM this long after the claim.
   package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
-    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
-    set {_ttl = newValue}
+    get {_storage._ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._ttl = newValue}
   }
   /// Returns true if `ttl` has been explicitly set.
-  package var hasTtl: Bool {self._ttl != nil}
+  package var hasTtl: Bool {_storage._ttl != nil}
   /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
-  package mutating func clearTtl() {self._ttl = nil}
+  package mutating func clearTtl() {_uniqueStorage()._ttl = nil}
 
   /// The egress policy, as in NetworkSpec. It applies before the snapshot's processes resume. Default: the snapshot's.
   package var egress: String {
-    get {_egress ?? String()}
-    set {_egress = newValue}
+    get {_storage._egress ?? String()}
+    set {_uniqueStorage()._egress = newValue}
   }
   /// Returns true if `egress` has been explicitly set.
-  package var hasEgress: Bool {self._egress != nil}
+  package var hasEgress: Bool {_storage._egress != nil}
   /// Clears the value of `egress`. Subsequent reads from it will return its default value.
-  package mutating func clearEgress() {self._egress = nil}
+  package mutating func clearEgress() {_uniqueStorage()._egress = nil}
 
   /// The request ID of the exec that will be the VM's command. With `remove_when_stopped`, the daemon deletes the VM when
   /// that exec has exited, or has not been started within two minutes.
   package var commandExec: String {
-    get {_commandExec ?? String()}
-    set {_commandExec = newValue}
+    get {_storage._commandExec ?? String()}
+    set {_uniqueStorage()._commandExec = newValue}
   }
   /// Returns true if `commandExec` has been explicitly set.
-  package var hasCommandExec: Bool {self._commandExec != nil}
+  package var hasCommandExec: Bool {_storage._commandExec != nil}
   /// Clears the value of `commandExec`. Subsequent reads from it will return its default value.
-  package mutating func clearCommandExec() {self._commandExec = nil}
+  package mutating func clearCommandExec() {_uniqueStorage()._commandExec = nil}
 
   /// Added to the snapshot's annotations.
-  package var annotations: Dictionary<String,String> = [:]
+  package var annotations: Dictionary<String,String> {
+    get {_storage._annotations}
+    set {_uniqueStorage()._annotations = newValue}
+  }
 
   /// Default: delete.
-  package var onExpiry: Covey_V1_ExpiryAction = .unspecified
+  package var onExpiry: Covey_V1_ExpiryAction {
+    get {_storage._onExpiry}
+    set {_uniqueStorage()._onExpiry = newValue}
+  }
 
   /// Sets `isolated` of the VM's runtime options. False keeps the snapshot's value.
-  package var isolated: Bool = false
+  package var isolated: Bool {
+    get {_storage._isolated}
+    set {_uniqueStorage()._isolated = newValue}
+  }
+
+  /// Counts the time to live from when the VM runs. A VM that does not start within it, or within two minutes if that is
+  /// longer, expires.
+  package var ttlFromStart: Bool {
+    get {_storage._ttlFromStart}
+    set {_uniqueStorage()._ttlFromStart = newValue}
+  }
+
+  /// Changes the snapshot's secrets.
+  package var secrets: Covey_V1_SecretChange {
+    get {_storage._secrets ?? Covey_V1_SecretChange()}
+    set {_uniqueStorage()._secrets = newValue}
+  }
+  /// Returns true if `secrets` has been explicitly set.
+  package var hasSecrets: Bool {_storage._secrets != nil}
+  /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
+  package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _newName: String? = nil
-  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
-  fileprivate var _egress: String? = nil
-  fileprivate var _commandExec: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -775,93 +816,167 @@ nonisolated extension Covey_V1_DeletePoolResponse: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Covey_V1_TakeFromPoolRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".TakeFromPoolRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{3}remove_when_stopped\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{3}command_exec\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}ttl_from_start\0\u{1}secrets\0")
+
+  fileprivate class _StorageClass {
+    var _tenant: String = String()
+    var _requestID: String = String()
+    var _name: String = String()
+    var _newName: String? = nil
+    var _removeWhenStopped: Bool = false
+    var _labels: Dictionary<String,String> = [:]
+    var _environment: Dictionary<String,String> = [:]
+    var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _egress: String? = nil
+    var _commandExec: String? = nil
+    var _annotations: Dictionary<String,String> = [:]
+    var _onExpiry: Covey_V1_ExpiryAction = .unspecified
+    var _isolated: Bool = false
+    var _ttlFromStart: Bool = false
+    var _secrets: Covey_V1_SecretChange? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _tenant = source._tenant
+      _requestID = source._requestID
+      _name = source._name
+      _newName = source._newName
+      _removeWhenStopped = source._removeWhenStopped
+      _labels = source._labels
+      _environment = source._environment
+      _ttl = source._ttl
+      _egress = source._egress
+      _commandExec = source._commandExec
+      _annotations = source._annotations
+      _onExpiry = source._onExpiry
+      _isolated = source._isolated
+      _ttlFromStart = source._ttlFromStart
+      _secrets = source._secrets
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self._newName) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.removeWhenStopped) }()
-      case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
-      case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
-      case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
-      case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
-      case 10: try { try decoder.decodeSingularStringField(value: &self._commandExec) }()
-      case 11: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
-      case 12: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
-      case 13: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._requestID) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._newName) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._removeWhenStopped) }()
+        case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._labels) }()
+        case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._environment) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._ttl) }()
+        case 9: try { try decoder.decodeSingularStringField(value: &_storage._egress) }()
+        case 10: try { try decoder.decodeSingularStringField(value: &_storage._commandExec) }()
+        case 11: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._annotations) }()
+        case 12: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
+        case 13: try { try decoder.decodeSingularBoolField(value: &_storage._isolated) }()
+        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
+        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
-    }
-    if !self.requestID.isEmpty {
-      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
-    }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
-    }
-    try { if let v = self._newName {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
-    } }()
-    if self.removeWhenStopped != false {
-      try visitor.visitSingularBoolField(value: self.removeWhenStopped, fieldNumber: 5)
-    }
-    if !self.labels.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.labels, fieldNumber: 6)
-    }
-    if !self.environment.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.environment, fieldNumber: 7)
-    }
-    try { if let v = self._ttl {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    } }()
-    try { if let v = self._egress {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
-    } }()
-    try { if let v = self._commandExec {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 10)
-    } }()
-    if !self.annotations.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.annotations, fieldNumber: 11)
-    }
-    if self.onExpiry != .unspecified {
-      try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 12)
-    }
-    if self.isolated != false {
-      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 13)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 1)
+      }
+      if !_storage._requestID.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._requestID, fieldNumber: 2)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 3)
+      }
+      try { if let v = _storage._newName {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._removeWhenStopped != false {
+        try visitor.visitSingularBoolField(value: _storage._removeWhenStopped, fieldNumber: 5)
+      }
+      if !_storage._labels.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._labels, fieldNumber: 6)
+      }
+      if !_storage._environment.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._environment, fieldNumber: 7)
+      }
+      try { if let v = _storage._ttl {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._egress {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+      } }()
+      try { if let v = _storage._commandExec {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 10)
+      } }()
+      if !_storage._annotations.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._annotations, fieldNumber: 11)
+      }
+      if _storage._onExpiry != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 12)
+      }
+      if _storage._isolated != false {
+        try visitor.visitSingularBoolField(value: _storage._isolated, fieldNumber: 13)
+      }
+      if _storage._ttlFromStart != false {
+        try visitor.visitSingularBoolField(value: _storage._ttlFromStart, fieldNumber: 14)
+      }
+      try { if let v = _storage._secrets {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_TakeFromPoolRequest, rhs: Covey_V1_TakeFromPoolRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.requestID != rhs.requestID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs._newName != rhs._newName {return false}
-    if lhs.removeWhenStopped != rhs.removeWhenStopped {return false}
-    if lhs.labels != rhs.labels {return false}
-    if lhs.environment != rhs.environment {return false}
-    if lhs._ttl != rhs._ttl {return false}
-    if lhs._egress != rhs._egress {return false}
-    if lhs._commandExec != rhs._commandExec {return false}
-    if lhs.annotations != rhs.annotations {return false}
-    if lhs.onExpiry != rhs.onExpiry {return false}
-    if lhs.isolated != rhs.isolated {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._requestID != rhs_storage._requestID {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._newName != rhs_storage._newName {return false}
+        if _storage._removeWhenStopped != rhs_storage._removeWhenStopped {return false}
+        if _storage._labels != rhs_storage._labels {return false}
+        if _storage._environment != rhs_storage._environment {return false}
+        if _storage._ttl != rhs_storage._ttl {return false}
+        if _storage._egress != rhs_storage._egress {return false}
+        if _storage._commandExec != rhs_storage._commandExec {return false}
+        if _storage._annotations != rhs_storage._annotations {return false}
+        if _storage._onExpiry != rhs_storage._onExpiry {return false}
+        if _storage._isolated != rhs_storage._isolated {return false}
+        if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
+        if _storage._secrets != rhs_storage._secrets {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

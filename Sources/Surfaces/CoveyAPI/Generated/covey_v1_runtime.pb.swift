@@ -159,6 +159,18 @@ package nonisolated struct Covey_V1_RuntimeOptions: @unchecked Sendable {
   /// Clears the value of `kernelSharing`. Subsequent reads from it will return its default value.
   package mutating func clearKernelSharing() {_uniqueStorage()._kernelSharing = nil}
 
+  /// Secrets as variables and files: `VARIABLE=SECRET` or `/PATH=SECRET`. Needs secret:use.
+  package var secrets: [String] {
+    get {_storage._secrets}
+    set {_uniqueStorage()._secrets = newValue}
+  }
+
+  /// Headers that the egress proxy sets.
+  package var headers: [Covey_V1_HeaderRule] {
+    get {_storage._headers}
+    set {_uniqueStorage()._headers = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -274,13 +286,54 @@ package nonisolated struct Covey_V1_KernelSharing: Sendable {
   fileprivate var _pid: String? = nil
 }
 
+/// A header that the egress proxy sets in a VM's HTTPS requests to a host. It does not allow egress.
+package nonisolated struct Covey_V1_HeaderRule: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// `HOST[:PORT]` or `*.DOMAIN[:PORT]`. The default port is 443.
+  package var host: String = String()
+
+  package var name: String = String()
+
+  /// `${secrets.NAME}` in it stands for a secret that has no hosts, or has this one. The rest is readable with vm:read.
+  package var value: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A change of the secrets that a VM has.
+package nonisolated struct Covey_V1_SecretChange: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// As in RuntimeOptions. Each replaces the secret or variable that has its name or path.
+  package var added: [String] = []
+
+  /// Variables and paths.
+  package var removed: [String] = []
+
+  /// The new header rules, if `replace_headers` is set.
+  package var headers: [Covey_V1_HeaderRule] = []
+
+  package var replaceHeaders: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "covey.v1"
 
 nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RuntimeOptions"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}user\0\u{3}working_directory\0\u{1}hostname\0\u{1}tmpfs\0\u{1}ulimits\0\u{1}sysctls\0\u{3}stop_signal\0\u{3}no_init\0\u{3}extra_hosts\0\u{3}read_only_root\0\u{3}docker_socket\0\u{3}no_command\0\u{1}isolated\0\u{1}groups\0\u{1}resolver\0\u{3}reaches_host\0\u{3}kernel_sharing\0\u{1}secrets\0\u{1}headers\0")
 
   fileprivate class _StorageClass {
     var _user: String? = nil
@@ -300,6 +353,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
     var _resolver: Covey_V1_ResolverOptions? = nil
     var _reachesHost: Bool = false
     var _kernelSharing: Covey_V1_KernelSharing? = nil
+    var _secrets: [String] = []
+    var _headers: [Covey_V1_HeaderRule] = []
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -327,6 +382,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       _resolver = source._resolver
       _reachesHost = source._reachesHost
       _kernelSharing = source._kernelSharing
+      _secrets = source._secrets
+      _headers = source._headers
     }
   }
 
@@ -362,6 +419,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         case 15: try { try decoder.decodeSingularMessageField(value: &_storage._resolver) }()
         case 16: try { try decoder.decodeSingularBoolField(value: &_storage._reachesHost) }()
         case 17: try { try decoder.decodeSingularMessageField(value: &_storage._kernelSharing) }()
+        case 18: try { try decoder.decodeRepeatedStringField(value: &_storage._secrets) }()
+        case 19: try { try decoder.decodeRepeatedMessageField(value: &_storage._headers) }()
         default: break
         }
       }
@@ -425,6 +484,12 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
       try { if let v = _storage._kernelSharing {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 17)
       } }()
+      if !_storage._secrets.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._secrets, fieldNumber: 18)
+      }
+      if !_storage._headers.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._headers, fieldNumber: 19)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -451,6 +516,8 @@ nonisolated extension Covey_V1_RuntimeOptions: SwiftProtobuf.Message, SwiftProto
         if _storage._resolver != rhs_storage._resolver {return false}
         if _storage._reachesHost != rhs_storage._reachesHost {return false}
         if _storage._kernelSharing != rhs_storage._kernelSharing {return false}
+        if _storage._secrets != rhs_storage._secrets {return false}
+        if _storage._headers != rhs_storage._headers {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -624,6 +691,91 @@ nonisolated extension Covey_V1_KernelSharing: SwiftProtobuf.Message, SwiftProtob
     if lhs._network != rhs._network {return false}
     if lhs._ipc != rhs._ipc {return false}
     if lhs._pid != rhs._pid {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_HeaderRule: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".HeaderRule"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}host\0\u{1}name\0\u{1}value\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.host) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.value) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.host.isEmpty {
+      try visitor.visitSingularStringField(value: self.host, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if !self.value.isEmpty {
+      try visitor.visitSingularStringField(value: self.value, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_HeaderRule, rhs: Covey_V1_HeaderRule) -> Bool {
+    if lhs.host != rhs.host {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.value != rhs.value {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_SecretChange: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SecretChange"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}added\0\u{1}removed\0\u{1}headers\0\u{3}replace_headers\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedStringField(value: &self.added) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.removed) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.headers) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.replaceHeaders) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.added.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.added, fieldNumber: 1)
+    }
+    if !self.removed.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.removed, fieldNumber: 2)
+    }
+    if !self.headers.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.headers, fieldNumber: 3)
+    }
+    if self.replaceHeaders != false {
+      try visitor.visitSingularBoolField(value: self.replaceHeaders, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_SecretChange, rhs: Covey_V1_SecretChange) -> Bool {
+    if lhs.added != rhs.added {return false}
+    if lhs.removed != rhs.removed {return false}
+    if lhs.headers != rhs.headers {return false}
+    if lhs.replaceHeaders != rhs.replaceHeaders {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -373,69 +373,114 @@ package nonisolated struct Covey_V1_DeleteSnapshotRequest: Sendable {
   package init() {}
 }
 
-package nonisolated struct Covey_V1_RestoreSnapshotRequest: Sendable {
+package nonisolated struct Covey_V1_RestoreSnapshotRequest: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var tenant: String = String()
+  package var tenant: String {
+    get {_storage._tenant}
+    set {_uniqueStorage()._tenant = newValue}
+  }
 
-  package var requestID: String = String()
+  package var requestID: String {
+    get {_storage._requestID}
+    set {_uniqueStorage()._requestID = newValue}
+  }
 
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   /// The name of a new VM. If unset, the source VM is reverted; it must be stopped.
   package var newName: String {
-    get {_newName ?? String()}
-    set {_newName = newValue}
+    get {_storage._newName ?? String()}
+    set {_uniqueStorage()._newName = newValue}
   }
   /// Returns true if `newName` has been explicitly set.
-  package var hasNewName: Bool {self._newName != nil}
+  package var hasNewName: Bool {_storage._newName != nil}
   /// Clears the value of `newName`. Subsequent reads from it will return its default value.
-  package mutating func clearNewName() {self._newName = nil}
+  package mutating func clearNewName() {_uniqueStorage()._newName = nil}
 
   /// Boots from the snapshot's disk without restoring memory.
-  package var cold: Bool = false
+  package var cold: Bool {
+    get {_storage._cold}
+    set {_uniqueStorage()._cold = newValue}
+  }
 
   /// This and the following fields need `new_name`, and are as in TakeFromPoolRequest.
-  package var labels: Dictionary<String,String> = [:]
+  package var labels: Dictionary<String,String> {
+    get {_storage._labels}
+    set {_uniqueStorage()._labels = newValue}
+  }
 
-  package var environment: Dictionary<String,String> = [:]
+  package var environment: Dictionary<String,String> {
+    get {_storage._environment}
+    set {_uniqueStorage()._environment = newValue}
+  }
 
   package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
-    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
-    set {_ttl = newValue}
+    get {_storage._ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_uniqueStorage()._ttl = newValue}
   }
   /// Returns true if `ttl` has been explicitly set.
-  package var hasTtl: Bool {self._ttl != nil}
+  package var hasTtl: Bool {_storage._ttl != nil}
   /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
-  package mutating func clearTtl() {self._ttl = nil}
+  package mutating func clearTtl() {_uniqueStorage()._ttl = nil}
 
   package var egress: String {
-    get {_egress ?? String()}
-    set {_egress = newValue}
+    get {_storage._egress ?? String()}
+    set {_uniqueStorage()._egress = newValue}
   }
   /// Returns true if `egress` has been explicitly set.
-  package var hasEgress: Bool {self._egress != nil}
+  package var hasEgress: Bool {_storage._egress != nil}
   /// Clears the value of `egress`. Subsequent reads from it will return its default value.
-  package mutating func clearEgress() {self._egress = nil}
+  package mutating func clearEgress() {_uniqueStorage()._egress = nil}
 
-  package var annotations: Dictionary<String,String> = [:]
+  package var annotations: Dictionary<String,String> {
+    get {_storage._annotations}
+    set {_uniqueStorage()._annotations = newValue}
+  }
 
-  package var onExpiry: Covey_V1_ExpiryAction = .unspecified
+  package var onExpiry: Covey_V1_ExpiryAction {
+    get {_storage._onExpiry}
+    set {_uniqueStorage()._onExpiry = newValue}
+  }
 
-  package var isolated: Bool = false
+  package var isolated: Bool {
+    get {_storage._isolated}
+    set {_uniqueStorage()._isolated = newValue}
+  }
 
   /// Confirms that a revert overwrites the snapshot's volumes. Without it, a revert to a snapshot with volumes is refused.
-  package var overwriteVolumes: Bool = false
+  package var overwriteVolumes: Bool {
+    get {_storage._overwriteVolumes}
+    set {_uniqueStorage()._overwriteVolumes = newValue}
+  }
+
+  /// Counts the time to live from when the VM runs. A VM that does not start within it, or within two minutes if that is
+  /// longer, expires.
+  package var ttlFromStart: Bool {
+    get {_storage._ttlFromStart}
+    set {_uniqueStorage()._ttlFromStart = newValue}
+  }
+
+  /// Changes the snapshot's secrets.
+  package var secrets: Covey_V1_SecretChange {
+    get {_storage._secrets ?? Covey_V1_SecretChange()}
+    set {_uniqueStorage()._secrets = newValue}
+  }
+  /// Returns true if `secrets` has been explicitly set.
+  package var hasSecrets: Bool {_storage._secrets != nil}
+  /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
+  package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _newName: String? = nil
-  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
-  fileprivate var _egress: String? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Covey_V1_ScheduleSnapshotsRequest: Sendable {
@@ -1227,93 +1272,167 @@ nonisolated extension Covey_V1_DeleteSnapshotRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Covey_V1_RestoreSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}new_name\0\u{1}cold\0\u{1}labels\0\u{1}environment\0\u{1}ttl\0\u{1}egress\0\u{1}annotations\0\u{3}on_expiry\0\u{1}isolated\0\u{3}overwrite_volumes\0\u{3}ttl_from_start\0\u{1}secrets\0")
+
+  fileprivate class _StorageClass {
+    var _tenant: String = String()
+    var _requestID: String = String()
+    var _name: String = String()
+    var _newName: String? = nil
+    var _cold: Bool = false
+    var _labels: Dictionary<String,String> = [:]
+    var _environment: Dictionary<String,String> = [:]
+    var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
+    var _egress: String? = nil
+    var _annotations: Dictionary<String,String> = [:]
+    var _onExpiry: Covey_V1_ExpiryAction = .unspecified
+    var _isolated: Bool = false
+    var _overwriteVolumes: Bool = false
+    var _ttlFromStart: Bool = false
+    var _secrets: Covey_V1_SecretChange? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _tenant = source._tenant
+      _requestID = source._requestID
+      _name = source._name
+      _newName = source._newName
+      _cold = source._cold
+      _labels = source._labels
+      _environment = source._environment
+      _ttl = source._ttl
+      _egress = source._egress
+      _annotations = source._annotations
+      _onExpiry = source._onExpiry
+      _isolated = source._isolated
+      _overwriteVolumes = source._overwriteVolumes
+      _ttlFromStart = source._ttlFromStart
+      _secrets = source._secrets
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
-      case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 4: try { try decoder.decodeSingularStringField(value: &self._newName) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.cold) }()
-      case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.labels) }()
-      case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.environment) }()
-      case 8: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
-      case 9: try { try decoder.decodeSingularStringField(value: &self._egress) }()
-      case 10: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &self.annotations) }()
-      case 11: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
-      case 12: try { try decoder.decodeSingularBoolField(value: &self.isolated) }()
-      case 13: try { try decoder.decodeSingularBoolField(value: &self.overwriteVolumes) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._tenant) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._requestID) }()
+        case 3: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 4: try { try decoder.decodeSingularStringField(value: &_storage._newName) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._cold) }()
+        case 6: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._labels) }()
+        case 7: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._environment) }()
+        case 8: try { try decoder.decodeSingularMessageField(value: &_storage._ttl) }()
+        case 9: try { try decoder.decodeSingularStringField(value: &_storage._egress) }()
+        case 10: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._annotations) }()
+        case 11: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
+        case 12: try { try decoder.decodeSingularBoolField(value: &_storage._isolated) }()
+        case 13: try { try decoder.decodeSingularBoolField(value: &_storage._overwriteVolumes) }()
+        case 14: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
+        case 15: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.tenant.isEmpty {
-      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
-    }
-    if !self.requestID.isEmpty {
-      try visitor.visitSingularStringField(value: self.requestID, fieldNumber: 2)
-    }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
-    }
-    try { if let v = self._newName {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
-    } }()
-    if self.cold != false {
-      try visitor.visitSingularBoolField(value: self.cold, fieldNumber: 5)
-    }
-    if !self.labels.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.labels, fieldNumber: 6)
-    }
-    if !self.environment.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.environment, fieldNumber: 7)
-    }
-    try { if let v = self._ttl {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
-    } }()
-    try { if let v = self._egress {
-      try visitor.visitSingularStringField(value: v, fieldNumber: 9)
-    } }()
-    if !self.annotations.isEmpty {
-      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: self.annotations, fieldNumber: 10)
-    }
-    if self.onExpiry != .unspecified {
-      try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 11)
-    }
-    if self.isolated != false {
-      try visitor.visitSingularBoolField(value: self.isolated, fieldNumber: 12)
-    }
-    if self.overwriteVolumes != false {
-      try visitor.visitSingularBoolField(value: self.overwriteVolumes, fieldNumber: 13)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._tenant.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._tenant, fieldNumber: 1)
+      }
+      if !_storage._requestID.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._requestID, fieldNumber: 2)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 3)
+      }
+      try { if let v = _storage._newName {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+      } }()
+      if _storage._cold != false {
+        try visitor.visitSingularBoolField(value: _storage._cold, fieldNumber: 5)
+      }
+      if !_storage._labels.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._labels, fieldNumber: 6)
+      }
+      if !_storage._environment.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._environment, fieldNumber: 7)
+      }
+      try { if let v = _storage._ttl {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+      } }()
+      try { if let v = _storage._egress {
+        try visitor.visitSingularStringField(value: v, fieldNumber: 9)
+      } }()
+      if !_storage._annotations.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._annotations, fieldNumber: 10)
+      }
+      if _storage._onExpiry != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 11)
+      }
+      if _storage._isolated != false {
+        try visitor.visitSingularBoolField(value: _storage._isolated, fieldNumber: 12)
+      }
+      if _storage._overwriteVolumes != false {
+        try visitor.visitSingularBoolField(value: _storage._overwriteVolumes, fieldNumber: 13)
+      }
+      if _storage._ttlFromStart != false {
+        try visitor.visitSingularBoolField(value: _storage._ttlFromStart, fieldNumber: 14)
+      }
+      try { if let v = _storage._secrets {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 15)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_RestoreSnapshotRequest, rhs: Covey_V1_RestoreSnapshotRequest) -> Bool {
-    if lhs.tenant != rhs.tenant {return false}
-    if lhs.requestID != rhs.requestID {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs._newName != rhs._newName {return false}
-    if lhs.cold != rhs.cold {return false}
-    if lhs.labels != rhs.labels {return false}
-    if lhs.environment != rhs.environment {return false}
-    if lhs._ttl != rhs._ttl {return false}
-    if lhs._egress != rhs._egress {return false}
-    if lhs.annotations != rhs.annotations {return false}
-    if lhs.onExpiry != rhs.onExpiry {return false}
-    if lhs.isolated != rhs.isolated {return false}
-    if lhs.overwriteVolumes != rhs.overwriteVolumes {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._tenant != rhs_storage._tenant {return false}
+        if _storage._requestID != rhs_storage._requestID {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._newName != rhs_storage._newName {return false}
+        if _storage._cold != rhs_storage._cold {return false}
+        if _storage._labels != rhs_storage._labels {return false}
+        if _storage._environment != rhs_storage._environment {return false}
+        if _storage._ttl != rhs_storage._ttl {return false}
+        if _storage._egress != rhs_storage._egress {return false}
+        if _storage._annotations != rhs_storage._annotations {return false}
+        if _storage._onExpiry != rhs_storage._onExpiry {return false}
+        if _storage._isolated != rhs_storage._isolated {return false}
+        if _storage._overwriteVolumes != rhs_storage._overwriteVolumes {return false}
+        if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
+        if _storage._secrets != rhs_storage._secrets {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

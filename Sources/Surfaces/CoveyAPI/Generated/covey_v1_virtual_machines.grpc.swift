@@ -230,6 +230,19 @@ package enum Covey_V1_VirtualMachines: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "ListConnections" metadata.
+        package enum ListConnections: Sendable {
+            /// Request type for "ListConnections".
+            package typealias Input = Covey_V1_ListConnectionsRequest
+            /// Response type for "ListConnections".
+            package typealias Output = Covey_V1_ListConnectionsResponse
+            /// Descriptor for "ListConnections".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.v1.VirtualMachines"),
+                method: "ListConnections",
+                type: .unary
+            )
+        }
         /// Namespace for "GetFigures" metadata.
         package enum GetFigures: Sendable {
             /// Request type for "GetFigures".
@@ -378,6 +391,7 @@ package enum Covey_V1_VirtualMachines: Sendable {
             Logs.descriptor,
             Update.descriptor,
             ListPorts.descriptor,
+            ListConnections.descriptor,
             GetFigures.descriptor,
             Rename.descriptor,
             SignalExec.descriptor,
@@ -705,6 +719,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.StreamingServerRequest<Covey_V1_ListPortsRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListPortsResponse>
+
+        /// Handle the "ListConnections" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_V1_ListConnectionsRequest` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_V1_ListConnectionsResponse` messages.
+        func listConnections(
+            request: GRPCCore.StreamingServerRequest<Covey_V1_ListConnectionsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListConnectionsResponse>
 
         /// Handle the "GetFigures" method.
         ///
@@ -1186,6 +1218,24 @@ extension Covey_V1_VirtualMachines {
             request: GRPCCore.ServerRequest<Covey_V1_ListPortsRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListPortsResponse>
+
+        /// Handle the "ListConnections" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListConnectionsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_V1_ListConnectionsResponse` message.
+        func listConnections(
+            request: GRPCCore.ServerRequest<Covey_V1_ListConnectionsRequest>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListConnectionsResponse>
 
         /// Handle the "GetFigures" method.
         ///
@@ -1670,6 +1720,24 @@ extension Covey_V1_VirtualMachines {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_V1_ListPortsResponse
 
+        /// Handle the "ListConnections" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_V1_ListConnectionsRequest` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_V1_ListConnectionsResponse` to respond with.
+        func listConnections(
+            request: Covey_V1_ListConnectionsRequest,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_V1_ListConnectionsResponse
+
         /// Handle the "GetFigures" method.
         ///
         /// > Source IDL Documentation:
@@ -2033,6 +2101,17 @@ extension Covey_V1_VirtualMachines.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_V1_VirtualMachines.Method.ListConnections.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListConnectionsRequest>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListConnectionsResponse>(),
+            handler: { request, context in
+                try await self.listConnections(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_V1_VirtualMachines.Method.GetFigures.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_GetFiguresRequest>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_GetFiguresResponse>(),
@@ -2296,6 +2375,17 @@ extension Covey_V1_VirtualMachines.ServiceProtocol {
         context: GRPCCore.ServerContext
     ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListPortsResponse> {
         let response = try await self.listPorts(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func listConnections(
+        request: GRPCCore.StreamingServerRequest<Covey_V1_ListConnectionsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_V1_ListConnectionsResponse> {
+        let response = try await self.listConnections(
             request: GRPCCore.ServerRequest(stream: request),
             context: context
         )
@@ -2633,6 +2723,19 @@ extension Covey_V1_VirtualMachines.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListPortsResponse> {
         return GRPCCore.ServerResponse<Covey_V1_ListPortsResponse>(
             message: try await self.listPorts(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func listConnections(
+        request: GRPCCore.ServerRequest<Covey_V1_ListConnectionsRequest>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_V1_ListConnectionsResponse> {
+        return GRPCCore.ServerResponse<Covey_V1_ListConnectionsResponse>(
+            message: try await self.listConnections(
                 request: request.message,
                 context: context
             ),
@@ -3150,6 +3253,29 @@ extension Covey_V1_VirtualMachines {
             deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListPortsResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListPortsResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ListConnections" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListConnectionsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListConnectionsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ListConnectionsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listConnections<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListConnectionsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListConnectionsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListConnectionsResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListConnectionsResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "GetFigures" method.
@@ -3932,6 +4058,40 @@ extension Covey_V1_VirtualMachines {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_V1_VirtualMachines.Method.ListPorts.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ListConnections" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_V1_ListConnectionsRequest` message.
+        ///   - serializer: A serializer for `Covey_V1_ListConnectionsRequest` messages.
+        ///   - deserializer: A deserializer for `Covey_V1_ListConnectionsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func listConnections<Result>(
+            request: GRPCCore.ClientRequest<Covey_V1_ListConnectionsRequest>,
+            serializer: some GRPCCore.MessageSerializer<Covey_V1_ListConnectionsRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_V1_ListConnectionsResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListConnectionsResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_V1_VirtualMachines.Method.ListConnections.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -4735,6 +4895,35 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListPortsRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListPortsResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListConnections" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_V1_ListConnectionsRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listConnections<Result>(
+        request: GRPCCore.ClientRequest<Covey_V1_ListConnectionsRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListConnectionsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listConnections(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_V1_ListConnectionsRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_V1_ListConnectionsResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -5550,6 +5739,39 @@ extension Covey_V1_VirtualMachines.ClientProtocol {
             metadata: metadata
         )
         return try await self.listPorts(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListConnections" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists a VM's latest outbound connections and refused DNS lookups, the oldest first.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listConnections<Result>(
+        _ message: Covey_V1_ListConnectionsRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_V1_ListConnectionsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_V1_ListConnectionsRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listConnections(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -1364,6 +1364,16 @@ package nonisolated struct Covey_V1_MachineSpec: @unchecked Sendable {
   /// Clears the value of `driverSelection`. Subsequent reads from it will return its default value.
   package mutating func clearDriverSelection() {_uniqueStorage()._driverSelection = nil}
 
+  /// Replaces `expires_at` and `on_expiry` when the VM next runs.
+  package var pendingTtl: Covey_V1_PendingTTL {
+    get {_storage._pendingTtl ?? Covey_V1_PendingTTL()}
+    set {_uniqueStorage()._pendingTtl = newValue}
+  }
+  /// Returns true if `pendingTtl` has been explicitly set.
+  package var hasPendingTtl: Bool {_storage._pendingTtl != nil}
+  /// Clears the value of `pendingTtl`. Subsequent reads from it will return its default value.
+  package mutating func clearPendingTtl() {_uniqueStorage()._pendingTtl = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1598,6 +1608,8 @@ package nonisolated struct Covey_V1_MachineFork: Sendable {
   package var hasTtlMilliseconds: Bool {self._ttlMilliseconds != nil}
   /// Clears the value of `ttlMilliseconds`. Subsequent reads from it will return its default value.
   package mutating func clearTtlMilliseconds() {self._ttlMilliseconds = nil}
+
+  package var ttlFromStart: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2780,6 +2792,13 @@ package nonisolated struct Covey_V1_CreateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._importKernel = newValue}
   }
 
+  /// Counts the time to live from when the VM runs. A VM that does not start within it, or within two minutes if that is
+  /// longer, expires.
+  package var ttlFromStart: Bool {
+    get {_storage._ttlFromStart}
+    set {_uniqueStorage()._ttlFromStart = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2991,9 +3010,24 @@ package nonisolated struct Covey_V1_StartVirtualMachineRequest: Sendable {
   /// Boots the kernel: discards saved memory, and uses no boot template.
   package var cold: Bool = false
 
+  /// A new time to live, which counts from when the VM runs. Needs vm:delete.
+  package var ttl: SwiftProtobuf.Google_Protobuf_Duration {
+    get {_ttl ?? SwiftProtobuf.Google_Protobuf_Duration()}
+    set {_ttl = newValue}
+  }
+  /// Returns true if `ttl` has been explicitly set.
+  package var hasTtl: Bool {self._ttl != nil}
+  /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
+  package mutating func clearTtl() {self._ttl = nil}
+
+  /// What happens when that ends. Default: delete.
+  package var onExpiry: Covey_V1_ExpiryAction = .unspecified
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _ttl: SwiftProtobuf.Google_Protobuf_Duration? = nil
 }
 
 package nonisolated struct Covey_V1_SuspendVirtualMachineRequest: Sendable {
@@ -3006,6 +3040,9 @@ package nonisolated struct Covey_V1_SuspendVirtualMachineRequest: Sendable {
   package var requestID: String = String()
 
   package var name: String = String()
+
+  /// Keeps the rest of the time to live, and at least a minute, for when the VM runs again. Needs vm:delete.
+  package var pauseTtl: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3128,6 +3165,10 @@ package nonisolated struct Covey_V1_ForkVirtualMachineRequest: Sendable {
   /// Clears the value of `ttl`. Subsequent reads from it will return its default value.
   package mutating func clearTtl() {self._ttl = nil}
 
+  /// Counts the time to live from when the VM runs. A VM that does not start within it, or within two minutes if that is
+  /// longer, expires.
+  package var ttlFromStart: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -3160,6 +3201,9 @@ package nonisolated struct Covey_V1_StopVirtualMachineRequest: Sendable {
 
   /// Kills the guest's processes instead of sending the stop signal. The disks are still flushed.
   package var force: Bool = false
+
+  /// Keeps the rest of the time to live, and at least a minute, for when the VM runs again. Needs vm:delete.
+  package var pauseTtl: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -3512,6 +3556,9 @@ package nonisolated struct Covey_V1_ExecExit: Sendable {
   package var hasSignal: Bool {self._signal != nil}
   /// Clears the value of `signal`. Subsequent reads from it will return its default value.
   package mutating func clearSignal() {self._signal = nil}
+
+  /// Whether it was killed at the end of its timeout.
+  package var timedOut: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4143,6 +4190,15 @@ package nonisolated struct Covey_V1_UpdateVirtualMachineRequest: @unchecked Send
     set {_uniqueStorage()._driver = newValue}
   }
 
+  package var secrets: Covey_V1_SecretChange {
+    get {_storage._secrets ?? Covey_V1_SecretChange()}
+    set {_uniqueStorage()._secrets = newValue}
+  }
+  /// Returns true if `secrets` has been explicitly set.
+  package var hasSecrets: Bool {_storage._secrets != nil}
+  /// Clears the value of `secrets`. Subsequent reads from it will return its default value.
+  package mutating func clearSecrets() {_uniqueStorage()._secrets = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -4504,6 +4560,143 @@ package nonisolated struct Covey_V1_WriteExecResponse: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A time to live that begins when its VM runs.
+package nonisolated struct Covey_V1_PendingTTL: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var milliseconds: Int64 = 0
+
+  package var action: Covey_V1_ExpiryAction = .unspecified
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// An outbound connection, request or DNS lookup of a VM.
+package nonisolated struct Covey_V1_ConnectionAttempt: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// `dns`, `tcp`, `udp`, `http`, `tls` (passed on untouched) or `https` (read by the egress proxy).
+  package var kind: String = String()
+
+  /// `allowed`, `denied` or `failed`.
+  package var verdict: String = String()
+
+  /// Chosen by the guest, and reduced to printable ASCII.
+  package var name: String {
+    get {_name ?? String()}
+    set {_name = newValue}
+  }
+  /// Returns true if `name` has been explicitly set.
+  package var hasName: Bool {self._name != nil}
+  /// Clears the value of `name`. Subsequent reads from it will return its default value.
+  package mutating func clearName() {self._name = nil}
+
+  package var address: String {
+    get {_address ?? String()}
+    set {_address = newValue}
+  }
+  /// Returns true if `address` has been explicitly set.
+  package var hasAddress: Bool {self._address != nil}
+  /// Clears the value of `address`. Subsequent reads from it will return its default value.
+  package mutating func clearAddress() {self._address = nil}
+
+  package var port: UInt32 {
+    get {_port ?? 0}
+    set {_port = newValue}
+  }
+  /// Returns true if `port` has been explicitly set.
+  package var hasPort: Bool {self._port != nil}
+  /// Clears the value of `port`. Subsequent reads from it will return its default value.
+  package mutating func clearPort() {self._port = nil}
+
+  /// The reason for the verdict, or which secrets were sent.
+  package var detail: String {
+    get {_detail ?? String()}
+    set {_detail = newValue}
+  }
+  /// Returns true if `detail` has been explicitly set.
+  package var hasDetail: Bool {self._detail != nil}
+  /// Clears the value of `detail`. Subsequent reads from it will return its default value.
+  package mutating func clearDetail() {self._detail = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _name: String? = nil
+  fileprivate var _address: String? = nil
+  fileprivate var _port: UInt32? = nil
+  fileprivate var _detail: String? = nil
+}
+
+/// An attempt and its repeats.
+package nonisolated struct Covey_V1_ConnectionRecord: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var attempt: Covey_V1_ConnectionAttempt {
+    get {_attempt ?? Covey_V1_ConnectionAttempt()}
+    set {_attempt = newValue}
+  }
+  /// Returns true if `attempt` has been explicitly set.
+  package var hasAttempt: Bool {self._attempt != nil}
+  /// Clears the value of `attempt`. Subsequent reads from it will return its default value.
+  package mutating func clearAttempt() {self._attempt = nil}
+
+  /// Of the last repeat.
+  package var time: SwiftProtobuf.Google_Protobuf_Timestamp {
+    get {_time ?? SwiftProtobuf.Google_Protobuf_Timestamp()}
+    set {_time = newValue}
+  }
+  /// Returns true if `time` has been explicitly set.
+  package var hasTime: Bool {self._time != nil}
+  /// Clears the value of `time`. Subsequent reads from it will return its default value.
+  package mutating func clearTime() {self._time = nil}
+
+  package var count: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _attempt: Covey_V1_ConnectionAttempt? = nil
+  fileprivate var _time: SwiftProtobuf.Google_Protobuf_Timestamp? = nil
+}
+
+package nonisolated struct Covey_V1_ListConnectionsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var tenant: String = String()
+
+  package var name: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Covey_V1_ListConnectionsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// At most 1000.
+  package var items: [Covey_V1_ConnectionRecord] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -5074,7 +5267,7 @@ nonisolated extension Covey_V1_VirtualMachine: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineSpec"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}wanted\0\u{1}image\0\u{3}image_id\0\u{1}kernel\0\u{3}kernel_id\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout_milliseconds\0\u{3}restart_request\0\u{1}deleting\0\u{3}force_stop\0\u{3}start_request\0\u{2}\u{14}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{4}\u{2}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{1}source\0\u{2}\u{12}health\0\u{3}expires_at\0\u{3}idle_stop_milliseconds\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{1}hold\0\u{2}\u{f}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}Z\u{1}suspends\0\u{3}starts_cold\0\u{2}\u{9}origin\0\u{1}fork\0\u{1}snapshots\0\u{1}pool\0\u{2}\u{7}runtime\0\u{2}P\u{1}placement\0\u{1}task\0\u{4}\u{9}powers_off\0\u{3}command_exec\0\u{2}c\u{1}nested\0\u{4}\u{14}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}unclaimed_ports\0\u{3}unclaimed_volumes\0\u{4}\u{5}on_expiry\0\u{2}\u{a}backups\0\u{4}\u{a}driver_selection\0\u{4}\u{a}pending_ttl\0")
 
   fileprivate class _StorageClass {
     var _wanted: Covey_V1_WantedState = .unspecified
@@ -5139,6 +5332,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
     var _unclaimedVolumes: [Covey_V1_VolumeMount] = []
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _driverSelection: Covey_V1_DriverSelection? = nil
+    var _pendingTtl: Covey_V1_PendingTTL? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -5211,6 +5405,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       _unclaimedVolumes = source._unclaimedVolumes
       _onExpiry = source._onExpiry
       _driverSelection = source._driverSelection
+      _pendingTtl = source._pendingTtl
     }
   }
 
@@ -5291,6 +5486,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 550: try { try decoder.decodeSingularMessageField(value: &_storage._backups) }()
         case 560: try { try decoder.decodeSingularMessageField(value: &_storage._driverSelection) }()
+        case 570: try { try decoder.decodeSingularMessageField(value: &_storage._pendingTtl) }()
         default: break
         }
       }
@@ -5489,6 +5685,9 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
       try { if let v = _storage._driverSelection {
         try visitor.visitSingularMessageField(value: v, fieldNumber: 560)
       } }()
+      try { if let v = _storage._pendingTtl {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 570)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -5560,6 +5759,7 @@ nonisolated extension Covey_V1_MachineSpec: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._unclaimedVolumes != rhs_storage._unclaimedVolumes {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._driverSelection != rhs_storage._driverSelection {return false}
+        if _storage._pendingTtl != rhs_storage._pendingTtl {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -5808,7 +6008,7 @@ nonisolated extension Covey_V1_SnapshotSchedule: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MachineFork"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}template\0\u{1}names\0\u{3}is_snapshot\0\u{3}ttl_milliseconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}template\0\u{1}names\0\u{3}is_snapshot\0\u{3}ttl_milliseconds\0\u{3}ttl_from_start\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5820,6 +6020,7 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
       case 2: try { try decoder.decodeRepeatedStringField(value: &self.names) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.isSnapshot) }()
       case 4: try { try decoder.decodeSingularInt64Field(value: &self._ttlMilliseconds) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.ttlFromStart) }()
       default: break
       }
     }
@@ -5842,6 +6043,9 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
     try { if let v = self._ttlMilliseconds {
       try visitor.visitSingularInt64Field(value: v, fieldNumber: 4)
     } }()
+    if self.ttlFromStart != false {
+      try visitor.visitSingularBoolField(value: self.ttlFromStart, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5850,6 +6054,7 @@ nonisolated extension Covey_V1_MachineFork: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.names != rhs.names {return false}
     if lhs.isSnapshot != rhs.isSnapshot {return false}
     if lhs._ttlMilliseconds != rhs._ttlMilliseconds {return false}
+    if lhs.ttlFromStart != rhs.ttlFromStart {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -6843,7 +7048,7 @@ nonisolated extension Covey_V1_VirtualMachineMutation: SwiftProtobuf.Message, Sw
 
 nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}labels\0\u{1}image\0\u{1}kernel\0\u{1}cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}driver\0\u{1}accel\0\u{1}restart\0\u{1}program\0\u{1}environment\0\u{3}remove_when_stopped\0\u{1}ready\0\u{3}stop_timeout\0\u{3}no_start\0\u{3}dry_run\0\u{2}\u{15}volumes\0\u{1}scratch\0\u{2}\u{13}networks\0\u{1}ports\0\u{1}egress\0\u{3}network_limit\0\u{3}disk_limit\0\u{3}no_network\0\u{3}cluster_ports\0\u{4}\u{e}ready_probe\0\u{2}\u{14}description\0\u{1}protected\0\u{2}\u{13}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{2}\u{10}files\0\u{2}\u{14}shares\0\u{4}2ssh_keys\0\u{2}n\u{1}runtime\0\u{3}image_health\0\u{2}O\u{1}placement\0\u{2}d\u{1}cold\0\u{2}\u{a}nested\0\u{2}\u{a}command\0\u{1}pull\0\u{3}create_volumes\0\u{3}import_kernel\0\u{4}\u{7}cpu_limit_millis\0\u{3}claims_at_start\0\u{3}forks_volumes\0\u{1}annotations\0\u{3}publish_all\0\u{4}\u{6}on_expiry\0\u{4}\u{1e}ttl_from_start\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -6900,6 +7105,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
     var _publishAll: Bool = false
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _importKernel: Bool = false
+    var _ttlFromStart: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -6964,6 +7170,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       _publishAll = source._publishAll
       _onExpiry = source._onExpiry
       _importKernel = source._importKernel
+      _ttlFromStart = source._ttlFromStart
     }
   }
 
@@ -7036,6 +7243,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         case 533: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._annotations) }()
         case 534: try { try decoder.decodeSingularBoolField(value: &_storage._publishAll) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
+        case 570: try { try decoder.decodeSingularBoolField(value: &_storage._ttlFromStart) }()
         default: break
         }
       }
@@ -7210,6 +7418,9 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._onExpiry != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._onExpiry, fieldNumber: 540)
       }
+      if _storage._ttlFromStart != false {
+        try visitor.visitSingularBoolField(value: _storage._ttlFromStart, fieldNumber: 570)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -7273,6 +7484,7 @@ nonisolated extension Covey_V1_CreateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._publishAll != rhs_storage._publishAll {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._importKernel != rhs_storage._importKernel {return false}
+        if _storage._ttlFromStart != rhs_storage._ttlFromStart {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -7672,7 +7884,7 @@ nonisolated extension Covey_V1_VirtualMachineEvent: SwiftProtobuf.Message, Swift
 
 nonisolated extension Covey_V1_StartVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StartVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{2}i\u{4}cold\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{2}i\u{4}cold\0\u{1}ttl\0\u{3}on_expiry\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7684,12 +7896,18 @@ nonisolated extension Covey_V1_StartVirtualMachineRequest: SwiftProtobuf.Message
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 300: try { try decoder.decodeSingularBoolField(value: &self.cold) }()
+      case 301: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      case 302: try { try decoder.decodeSingularEnumField(value: &self.onExpiry) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.tenant.isEmpty {
       try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
     }
@@ -7702,6 +7920,12 @@ nonisolated extension Covey_V1_StartVirtualMachineRequest: SwiftProtobuf.Message
     if self.cold != false {
       try visitor.visitSingularBoolField(value: self.cold, fieldNumber: 300)
     }
+    try { if let v = self._ttl {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 301)
+    } }()
+    if self.onExpiry != .unspecified {
+      try visitor.visitSingularEnumField(value: self.onExpiry, fieldNumber: 302)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7710,6 +7934,8 @@ nonisolated extension Covey_V1_StartVirtualMachineRequest: SwiftProtobuf.Message
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
     if lhs.cold != rhs.cold {return false}
+    if lhs._ttl != rhs._ttl {return false}
+    if lhs.onExpiry != rhs.onExpiry {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7717,7 +7943,7 @@ nonisolated extension Covey_V1_StartVirtualMachineRequest: SwiftProtobuf.Message
 
 nonisolated extension Covey_V1_SuspendVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SuspendVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{3}pause_ttl\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7728,6 +7954,7 @@ nonisolated extension Covey_V1_SuspendVirtualMachineRequest: SwiftProtobuf.Messa
       case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.pauseTtl) }()
       default: break
       }
     }
@@ -7743,6 +7970,9 @@ nonisolated extension Covey_V1_SuspendVirtualMachineRequest: SwiftProtobuf.Messa
     if !self.name.isEmpty {
       try visitor.visitSingularStringField(value: self.name, fieldNumber: 3)
     }
+    if self.pauseTtl != false {
+      try visitor.visitSingularBoolField(value: self.pauseTtl, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7750,6 +7980,7 @@ nonisolated extension Covey_V1_SuspendVirtualMachineRequest: SwiftProtobuf.Messa
     if lhs.tenant != rhs.tenant {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.name != rhs.name {return false}
+    if lhs.pauseTtl != rhs.pauseTtl {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7902,7 +8133,7 @@ nonisolated extension Covey_V1_MigrateVirtualMachineResponse: SwiftProtobuf.Mess
 
 nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ForkVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}count\0\u{3}new_name\0\u{1}ttl\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}count\0\u{3}new_name\0\u{1}ttl\0\u{3}ttl_from_start\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7916,6 +8147,7 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
       case 4: try { try decoder.decodeSingularInt64Field(value: &self._count) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self._newName) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._ttl) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.ttlFromStart) }()
       default: break
       }
     }
@@ -7944,6 +8176,9 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
     try { if let v = self._ttl {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    if self.ttlFromStart != false {
+      try visitor.visitSingularBoolField(value: self.ttlFromStart, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -7954,6 +8189,7 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
     if lhs._count != rhs._count {return false}
     if lhs._newName != rhs._newName {return false}
     if lhs._ttl != rhs._ttl {return false}
+    if lhs.ttlFromStart != rhs.ttlFromStart {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -7961,7 +8197,7 @@ nonisolated extension Covey_V1_ForkVirtualMachineRequest: SwiftProtobuf.Message,
 
 nonisolated extension Covey_V1_StopVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StopVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}timeout\0\u{1}force\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}timeout\0\u{1}force\0\u{3}pause_ttl\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -7974,6 +8210,7 @@ nonisolated extension Covey_V1_StopVirtualMachineRequest: SwiftProtobuf.Message,
       case 3: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._timeout) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.force) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.pauseTtl) }()
       default: break
       }
     }
@@ -7999,6 +8236,9 @@ nonisolated extension Covey_V1_StopVirtualMachineRequest: SwiftProtobuf.Message,
     if self.force != false {
       try visitor.visitSingularBoolField(value: self.force, fieldNumber: 5)
     }
+    if self.pauseTtl != false {
+      try visitor.visitSingularBoolField(value: self.pauseTtl, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -8008,6 +8248,7 @@ nonisolated extension Covey_V1_StopVirtualMachineRequest: SwiftProtobuf.Message,
     if lhs.name != rhs.name {return false}
     if lhs._timeout != rhs._timeout {return false}
     if lhs.force != rhs.force {return false}
+    if lhs.pauseTtl != rhs.pauseTtl {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -8552,7 +8793,7 @@ nonisolated extension Covey_V1_AttachRequest: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Covey_V1_ExecExit: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ExecExit"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}code\0\u{1}signal\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}code\0\u{1}signal\0\u{3}timed_out\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -8562,6 +8803,7 @@ nonisolated extension Covey_V1_ExecExit: SwiftProtobuf.Message, SwiftProtobuf._M
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularInt32Field(value: &self.code) }()
       case 2: try { try decoder.decodeSingularInt32Field(value: &self._signal) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.timedOut) }()
       default: break
       }
     }
@@ -8578,12 +8820,16 @@ nonisolated extension Covey_V1_ExecExit: SwiftProtobuf.Message, SwiftProtobuf._M
     try { if let v = self._signal {
       try visitor.visitSingularInt32Field(value: v, fieldNumber: 2)
     } }()
+    if self.timedOut != false {
+      try visitor.visitSingularBoolField(value: self.timedOut, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Covey_V1_ExecExit, rhs: Covey_V1_ExecExit) -> Bool {
     if lhs.code != rhs.code {return false}
     if lhs._signal != rhs._signal {return false}
+    if lhs.timedOut != rhs.timedOut {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -9018,7 +9264,7 @@ nonisolated extension Covey_V1_LogsResponse.Stream: SwiftProtobuf._ProtoNameProv
 
 nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".UpdateVirtualMachineRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{3}request_id\0\u{1}name\0\u{1}egress\0\u{1}publish\0\u{1}unpublish\0\u{3}network_limit\0\u{3}disk_limit\0\u{1}networks\0\u{3}dry_run\0\u{4}8cluster_ports\0\u{3}removed_cluster_ports\0\u{2}!cpus\0\u{3}memory_bytes\0\u{3}disk_bytes\0\u{1}attach\0\u{1}detach\0\u{1}restart\0\u{1}labels\0\u{3}removed_labels\0\u{1}description\0\u{1}environment\0\u{3}removed_environment\0\u{3}stop_timeout\0\u{1}protected\0\u{3}expected_revision\0\u{2}\u{7}health\0\u{1}ttl\0\u{3}idle_stop\0\u{3}start_at_boot\0\u{3}on_host_shutdown\0\u{4}\u{10}on_partition\0\u{1}replicate\0\u{3}max_replica_age\0\u{4}N\u{6}on_expiry\0\u{2}\u{14}driver\0\u{2}\u{a}secrets\0")
 
   fileprivate class _StorageClass {
     var _tenant: String = String()
@@ -9057,6 +9303,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
     var _maxReplicaAge: SwiftProtobuf.Google_Protobuf_Duration? = nil
     var _onExpiry: Covey_V1_ExpiryAction = .unspecified
     var _driver: Covey_V1_Driver = .unspecified
+    var _secrets: Covey_V1_SecretChange? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -9103,6 +9350,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       _maxReplicaAge = source._maxReplicaAge
       _onExpiry = source._onExpiry
       _driver = source._driver
+      _secrets = source._secrets
     }
   }
 
@@ -9157,6 +9405,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         case 142: try { try decoder.decodeSingularMessageField(value: &_storage._maxReplicaAge) }()
         case 540: try { try decoder.decodeSingularEnumField(value: &_storage._onExpiry) }()
         case 560: try { try decoder.decodeSingularEnumField(value: &_storage._driver) }()
+        case 570: try { try decoder.decodeSingularMessageField(value: &_storage._secrets) }()
         default: break
         }
       }
@@ -9277,6 +9526,9 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
       if _storage._driver != .unspecified {
         try visitor.visitSingularEnumField(value: _storage._driver, fieldNumber: 560)
       }
+      try { if let v = _storage._secrets {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 570)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -9322,6 +9574,7 @@ nonisolated extension Covey_V1_UpdateVirtualMachineRequest: SwiftProtobuf.Messag
         if _storage._maxReplicaAge != rhs_storage._maxReplicaAge {return false}
         if _storage._onExpiry != rhs_storage._onExpiry {return false}
         if _storage._driver != rhs_storage._driver {return false}
+        if _storage._secrets != rhs_storage._secrets {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -9943,6 +10196,209 @@ nonisolated extension Covey_V1_WriteExecResponse: SwiftProtobuf.Message, SwiftPr
   }
 
   package static func ==(lhs: Covey_V1_WriteExecResponse, rhs: Covey_V1_WriteExecResponse) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_PendingTTL: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PendingTTL"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}milliseconds\0\u{1}action\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.milliseconds) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.action) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.milliseconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.milliseconds, fieldNumber: 1)
+    }
+    if self.action != .unspecified {
+      try visitor.visitSingularEnumField(value: self.action, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_PendingTTL, rhs: Covey_V1_PendingTTL) -> Bool {
+    if lhs.milliseconds != rhs.milliseconds {return false}
+    if lhs.action != rhs.action {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ConnectionAttempt: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ConnectionAttempt"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}verdict\0\u{1}name\0\u{1}address\0\u{1}port\0\u{1}detail\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.kind) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.verdict) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self._name) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self._address) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self._port) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self._detail) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.kind.isEmpty {
+      try visitor.visitSingularStringField(value: self.kind, fieldNumber: 1)
+    }
+    if !self.verdict.isEmpty {
+      try visitor.visitSingularStringField(value: self.verdict, fieldNumber: 2)
+    }
+    try { if let v = self._name {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 3)
+    } }()
+    try { if let v = self._address {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 4)
+    } }()
+    try { if let v = self._port {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._detail {
+      try visitor.visitSingularStringField(value: v, fieldNumber: 6)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ConnectionAttempt, rhs: Covey_V1_ConnectionAttempt) -> Bool {
+    if lhs.kind != rhs.kind {return false}
+    if lhs.verdict != rhs.verdict {return false}
+    if lhs._name != rhs._name {return false}
+    if lhs._address != rhs._address {return false}
+    if lhs._port != rhs._port {return false}
+    if lhs._detail != rhs._detail {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ConnectionRecord: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ConnectionRecord"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}attempt\0\u{1}time\0\u{1}count\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._attempt) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._time) }()
+      case 3: try { try decoder.decodeSingularInt64Field(value: &self.count) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._attempt {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._time {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    if self.count != 0 {
+      try visitor.visitSingularInt64Field(value: self.count, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ConnectionRecord, rhs: Covey_V1_ConnectionRecord) -> Bool {
+    if lhs._attempt != rhs._attempt {return false}
+    if lhs._time != rhs._time {return false}
+    if lhs.count != rhs.count {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ListConnectionsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ListConnectionsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tenant\0\u{1}name\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.tenant) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.tenant.isEmpty {
+      try visitor.visitSingularStringField(value: self.tenant, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ListConnectionsRequest, rhs: Covey_V1_ListConnectionsRequest) -> Bool {
+    if lhs.tenant != rhs.tenant {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Covey_V1_ListConnectionsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ListConnectionsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}items\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.items) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.items.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.items, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Covey_V1_ListConnectionsResponse, rhs: Covey_V1_ListConnectionsResponse) -> Bool {
+    if lhs.items != rhs.items {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -827,6 +827,32 @@ package enum Covey_Peer_Peers: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "GetSecretKey" metadata.
+        package enum GetSecretKey: Sendable {
+            /// Request type for "GetSecretKey".
+            package typealias Input = Covey_Peer_SecretKeyID
+            /// Response type for "GetSecretKey".
+            package typealias Output = Covey_Peer_SecretKey
+            /// Descriptor for "GetSecretKey".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "GetSecretKey",
+                type: .unary
+            )
+        }
+        /// Namespace for "PutSecretKey" metadata.
+        package enum PutSecretKey: Sendable {
+            /// Request type for "PutSecretKey".
+            package typealias Input = Covey_Peer_SecretKey
+            /// Response type for "PutSecretKey".
+            package typealias Output = Covey_Peer_SecretKeyID
+            /// Descriptor for "PutSecretKey".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "covey.peer.Peers"),
+                method: "PutSecretKey",
+                type: .unary
+            )
+        }
         /// Namespace for "ListFiles" metadata.
         package enum ListFiles: Sendable {
             /// Request type for "ListFiles".
@@ -895,6 +921,8 @@ package enum Covey_Peer_Peers: Sendable {
         /// Descriptors for all methods in the "covey.peer.Peers" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             GetCAKey.descriptor,
+            GetSecretKey.descriptor,
+            PutSecretKey.descriptor,
             ListFiles.descriptor,
             ReadFile.descriptor,
             PrepareMachine.descriptor,
@@ -947,6 +975,42 @@ extension Covey_Peer_Peers {
             request: GRPCCore.StreamingServerRequest<Covey_Peer_GetCAKeyRequest>,
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_GetCAKeyResponse>
+
+        /// Handle the "GetSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a key of secrets that this node has.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_SecretKeyID` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_SecretKey` messages.
+        func getSecretKey(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_SecretKeyID>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_SecretKey>
+
+        /// Handle the "PutSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores one, and returns once it is durable.
+        ///
+        /// - Parameters:
+        ///   - request: A streaming request of `Covey_Peer_SecretKey` messages.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A streaming response of `Covey_Peer_SecretKeyID` messages.
+        func putSecretKey(
+            request: GRPCCore.StreamingServerRequest<Covey_Peer_SecretKey>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_SecretKeyID>
 
         /// Handle the "ListFiles" method.
         ///
@@ -1069,6 +1133,42 @@ extension Covey_Peer_Peers {
             context: GRPCCore.ServerContext
         ) async throws -> GRPCCore.ServerResponse<Covey_Peer_GetCAKeyResponse>
 
+        /// Handle the "GetSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a key of secrets that this node has.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKeyID` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_SecretKey` message.
+        func getSecretKey(
+            request: GRPCCore.ServerRequest<Covey_Peer_SecretKeyID>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_SecretKey>
+
+        /// Handle the "PutSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores one, and returns once it is durable.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKey` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A response containing a single `Covey_Peer_SecretKeyID` message.
+        func putSecretKey(
+            request: GRPCCore.ServerRequest<Covey_Peer_SecretKey>,
+            context: GRPCCore.ServerContext
+        ) async throws -> GRPCCore.ServerResponse<Covey_Peer_SecretKeyID>
+
         /// Handle the "ListFiles" method.
         ///
         /// > Source IDL Documentation:
@@ -1188,6 +1288,42 @@ extension Covey_Peer_Peers {
             context: GRPCCore.ServerContext
         ) async throws -> Covey_Peer_GetCAKeyResponse
 
+        /// Handle the "GetSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a key of secrets that this node has.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_SecretKeyID` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_SecretKey` to respond with.
+        func getSecretKey(
+            request: Covey_Peer_SecretKeyID,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_SecretKey
+
+        /// Handle the "PutSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores one, and returns once it is durable.
+        ///
+        /// - Parameters:
+        ///   - request: A `Covey_Peer_SecretKey` message.
+        ///   - context: Context providing information about the RPC.
+        /// - Throws: Any error which occurred during the processing of the request. Thrown errors
+        ///     of type `RPCError` are mapped to appropriate statuses. All other errors are converted
+        ///     to an internal error.
+        /// - Returns: A `Covey_Peer_SecretKeyID` to respond with.
+        func putSecretKey(
+            request: Covey_Peer_SecretKey,
+            context: GRPCCore.ServerContext
+        ) async throws -> Covey_Peer_SecretKeyID
+
         /// Handle the "ListFiles" method.
         ///
         /// > Source IDL Documentation:
@@ -1298,6 +1434,28 @@ extension Covey_Peer_Peers.StreamingServiceProtocol {
             }
         )
         router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.GetSecretKey.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_SecretKeyID>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_SecretKey>(),
+            handler: { request, context in
+                try await self.getSecretKey(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
+            forMethod: Covey_Peer_Peers.Method.PutSecretKey.descriptor,
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_SecretKey>(),
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_SecretKeyID>(),
+            handler: { request, context in
+                try await self.putSecretKey(
+                    request: request,
+                    context: context
+                )
+            }
+        )
+        router.registerHandler(
             forMethod: Covey_Peer_Peers.Method.ListFiles.descriptor,
             deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_ArtifactReference>(),
             serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_ListFilesResponse>(),
@@ -1369,6 +1527,28 @@ extension Covey_Peer_Peers.ServiceProtocol {
         return GRPCCore.StreamingServerResponse(single: response)
     }
 
+    package func getSecretKey(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_SecretKeyID>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_SecretKey> {
+        let response = try await self.getSecretKey(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
+    package func putSecretKey(
+        request: GRPCCore.StreamingServerRequest<Covey_Peer_SecretKey>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.StreamingServerResponse<Covey_Peer_SecretKeyID> {
+        let response = try await self.putSecretKey(
+            request: GRPCCore.ServerRequest(stream: request),
+            context: context
+        )
+        return GRPCCore.StreamingServerResponse(single: response)
+    }
+
     package func listFiles(
         request: GRPCCore.StreamingServerRequest<Covey_Peer_ArtifactReference>,
         context: GRPCCore.ServerContext
@@ -1423,6 +1603,32 @@ extension Covey_Peer_Peers.SimpleServiceProtocol {
     ) async throws -> GRPCCore.ServerResponse<Covey_Peer_GetCAKeyResponse> {
         return GRPCCore.ServerResponse<Covey_Peer_GetCAKeyResponse>(
             message: try await self.getCAKey(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func getSecretKey(
+        request: GRPCCore.ServerRequest<Covey_Peer_SecretKeyID>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_SecretKey> {
+        return GRPCCore.ServerResponse<Covey_Peer_SecretKey>(
+            message: try await self.getSecretKey(
+                request: request.message,
+                context: context
+            ),
+            metadata: [:]
+        )
+    }
+
+    package func putSecretKey(
+        request: GRPCCore.ServerRequest<Covey_Peer_SecretKey>,
+        context: GRPCCore.ServerContext
+    ) async throws -> GRPCCore.ServerResponse<Covey_Peer_SecretKeyID> {
+        return GRPCCore.ServerResponse<Covey_Peer_SecretKeyID>(
+            message: try await self.putSecretKey(
                 request: request.message,
                 context: context
             ),
@@ -1538,6 +1744,52 @@ extension Covey_Peer_Peers {
             deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_GetCAKeyResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_GetCAKeyResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "GetSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a key of secrets that this node has.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKeyID` message.
+        ///   - serializer: A serializer for `Covey_Peer_SecretKeyID` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_SecretKey` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func getSecretKey<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_SecretKeyID>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_SecretKeyID>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_SecretKey>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKey>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PutSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores one, and returns once it is durable.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKey` message.
+        ///   - serializer: A serializer for `Covey_Peer_SecretKey` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_SecretKeyID` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func putSecretKey<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_SecretKey>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_SecretKey>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_SecretKeyID>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKeyID>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "ListFiles" method.
@@ -1703,6 +1955,74 @@ extension Covey_Peer_Peers {
             try await self.client.unary(
                 request: request,
                 descriptor: Covey_Peer_Peers.Method.GetCAKey.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "GetSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns a key of secrets that this node has.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKeyID` message.
+        ///   - serializer: A serializer for `Covey_Peer_SecretKeyID` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_SecretKey` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func getSecretKey<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_SecretKeyID>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_SecretKeyID>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_SecretKey>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKey>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.GetSecretKey.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "PutSecretKey" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stores one, and returns once it is durable.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Covey_Peer_SecretKey` message.
+        ///   - serializer: A serializer for `Covey_Peer_SecretKey` messages.
+        ///   - deserializer: A deserializer for `Covey_Peer_SecretKeyID` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func putSecretKey<Result>(
+            request: GRPCCore.ClientRequest<Covey_Peer_SecretKey>,
+            serializer: some GRPCCore.MessageSerializer<Covey_Peer_SecretKey>,
+            deserializer: some GRPCCore.MessageDeserializer<Covey_Peer_SecretKeyID>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKeyID>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Covey_Peer_Peers.Method.PutSecretKey.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1910,6 +2230,64 @@ extension Covey_Peer_Peers.ClientProtocol {
         )
     }
 
+    /// Call the "GetSecretKey" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a key of secrets that this node has.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_SecretKeyID` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func getSecretKey<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_SecretKeyID>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKey>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.getSecretKey(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_SecretKeyID>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_SecretKey>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PutSecretKey" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores one, and returns once it is durable.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Covey_Peer_SecretKey` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func putSecretKey<Result>(
+        request: GRPCCore.ClientRequest<Covey_Peer_SecretKey>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKeyID>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.putSecretKey(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Covey_Peer_SecretKey>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Covey_Peer_SecretKeyID>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "ListFiles" method.
     ///
     /// > Source IDL Documentation:
@@ -2082,6 +2460,72 @@ extension Covey_Peer_Peers.ClientProtocol {
             metadata: metadata
         )
         return try await self.getCAKey(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "GetSecretKey" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns a key of secrets that this node has.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func getSecretKey<Result>(
+        _ message: Covey_Peer_SecretKeyID,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKey>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_SecretKeyID>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.getSecretKey(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PutSecretKey" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stores one, and returns once it is durable.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func putSecretKey<Result>(
+        _ message: Covey_Peer_SecretKey,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Covey_Peer_SecretKeyID>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Covey_Peer_SecretKey>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.putSecretKey(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -159,6 +159,17 @@ package struct MachineClient: ServiceClient {
         }
     }
 
+    /// A VM's latest outbound connections and refused lookups, the oldest first.
+    package func connections(_ name: String) async throws -> [ConnectionRecord] {
+        let request = Covey_V1_ListConnectionsRequest.with {
+            $0.tenant = tenant
+            $0.name = name
+        }
+        return try await client.repeatable {
+            try await rpc.listConnections(request, options: options).items.map { try ConnectionRecord($0) }
+        }
+    }
+
     /// What machines have used; of all that run where none is named.
     package func stats(_ names: [String] = []) async throws -> [MachineUse] {
         let request = Covey_V1_GetFiguresRequest.with { ($0.tenant, $0.names) = (tenant, names) }

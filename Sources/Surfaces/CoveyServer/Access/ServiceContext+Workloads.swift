@@ -50,6 +50,7 @@ extension ServiceContext {
     /// Checks the spec of a VM that is copied from another VM or from a snapshot.
     func checkCopy(_ spec: MachineSpec, in tenant: Tenant) async throws {
         try Caller.acting.check(creating: spec, in: tenant)
+        try await grantSecrets(of: spec, in: tenant, mustExist: false)
         guard isUseRestricted(in: tenant) else { return }
         for mount in spec.volumes {
             guard let id = mount.volumeID, let volume = try await ifFound({ try await repositories.volumes.get(id) })
@@ -97,7 +98,9 @@ extension ServiceContext {
     /// False if no spec could make this call fail, which saves the reads.
     private func isUseRestricted(in tenant: Tenant) -> Bool {
         MethodRule.current?.usesWorkload == true
-            && Permission.Kind.allCases.contains { $0.isHost && !Caller.acting.may(Permission($0, .use), in: tenant) }
+            && Permission.Kind.allCases.contains {
+                ($0.isHost || $0 == .secret) && !Caller.acting.may(Permission($0, .use), in: tenant)
+            }
     }
 
     private func checkUse(of spec: MachineSpec, _ name: String, in tenant: Tenant) throws(CoveyError) {

@@ -15,12 +15,13 @@ struct SpecPermission: Sendable {
 }
 
 extension MachineSpec {
-    /// What its options that reach the host need. Controlling the guest is as good as holding these permissions.
+    /// What its options that reach the host or a secret need. Controlling the guest is as good as holding these permissions.
     var hostPermissions: [SpecPermission] {
         var needed: [SpecPermission] = []
         if !shares.isEmpty { needed.append(.init(.hostShare, for: "a directory of the host")) }
         if runtime?.dockerSocket != nil { needed.append(.init(.hostShare, for: "the Docker socket")) }
         if runtime?.reachesHost == true { needed.append(.init(.hostNetwork, for: "access to the host")) }
+        if let name = secretNames.first { needed.append(.init(.secret, for: "secret \(name)")) }
         let free = Permission.tenantPorts
         if let port = (hostPorts + unclaimedPorts).first(where: { $0.hostPort != 0 && !free.contains($0.hostPort) }) {
             let remedy = "publish a port from \(free.lowerBound) to \(free.upperBound)"

@@ -87,6 +87,17 @@ final class AuditedCall: Sendable {
         isRecorded.store(true, ordering: .releasing)
     }
 
+    /// Records that the call gives a secret to a VM.
+    func noteUse(ofSecret name: String) async {
+        var use = entry.withLock { $0 }
+        use.method = "Secrets/Use"
+        use.resource = Self.bounded(name)
+        use.resourceID = nil
+        use.start = nil
+        use.result = AuditEntry.succeeded
+        await log.record(use)
+    }
+
     /// Notes the last response. A client that leaves after it has cancelled nothing.
     func noteComplete() { isComplete.store(true, ordering: .releasing) }
 

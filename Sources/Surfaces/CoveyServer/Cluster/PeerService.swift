@@ -14,6 +14,8 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
         "covey.peer.Peers",
         [
             RPC("GetCAKey", MethodRule(.nodes)),
+            RPC("GetSecretKey", MethodRule(.nodes)),
+            RPC("PutSecretKey", MethodRule(.nodes)),
             RPC("PrepareMachine", MethodRule(.nodes)),
             RPC("PutCopy", MethodRule(.nodes)),
             RPC("MigrateLive", MethodRule(.nodes)),
@@ -25,6 +27,7 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
     let host: any ClusterHost
     let artifacts: any ArtifactSource
     let machines: any MachineReceiver
+    let keys: NodeKeyRing?
 
     func getCAKey(request: Covey_Peer_GetCAKeyRequest, context: ServerContext) async throws
         -> Covey_Peer_GetCAKeyResponse
@@ -32,6 +35,18 @@ struct PeerService: Covey_Peer_Peers.SimpleServiceProtocol {
         guard try await caller(context).spec.voter else { throw CoveyError(.denied, "only voters get the CA's key") }
         let key = try await host.signer().key(of: request.hasCertificate ? request.certificate : nil)
         return .with { $0.key = key }
+    }
+
+    func getSecretKey(request: Covey_Peer_SecretKeyID, context: ServerContext) async throws -> Covey_Peer_SecretKey {
+        _ = try await caller(context)
+        guard let key = try await keys.required.stored(request.id) else { throw CoveyError.notFound("key", request.id) }
+        return .with { $0.key = Data(key.bytes) }
+    }
+
+    func putSecretKey(request: Covey_Peer_SecretKey, context: ServerContext) async throws -> Covey_Peer_SecretKeyID {
+        guard let key = SecretKey(bytes: Array(request.key)) else { throw CoveyError(.invalid, "a key has 32 bytes") }
+        try await keys.required.store(key)
+        return .with { $0.id = key.id }
     }
 
     func listFiles(request: Covey_Peer_ArtifactReference, context: ServerContext) async throws

@@ -114,6 +114,15 @@ extension Covey_V1_ExportImageRequest: NamedMessage {}
 extension Covey_V1_CheckLoginRequest: TenantMessage {}
 extension Covey_V1_PushImageRequest: TenantMessage {}
 extension Covey_V1_PushImageRequest: NamedMessage {}
+extension Covey_V1_CreateSecretRequest: MutationMessage {}
+extension Covey_V1_CreateSecretRequest: NamedMessage {}
+extension Covey_V1_GetSecretRequest: TenantMessage {}
+extension Covey_V1_GetSecretRequest: NamedMessage {}
+extension Covey_V1_ListSecretsRequest: TenantMessage {}
+extension Covey_V1_UpdateSecretRequest: MutationMessage {}
+extension Covey_V1_UpdateSecretRequest: NamedMessage {}
+extension Covey_V1_DeleteSecretRequest: MutationMessage {}
+extension Covey_V1_DeleteSecretRequest: NamedMessage {}
 extension Covey_V1_CreateSnapshotRequest: MutationMessage {}
 extension Covey_V1_CreateSnapshotRequest: NamedMessage {}
 extension Covey_V1_GetSnapshotRequest: TenantMessage {}
@@ -192,6 +201,8 @@ extension Covey_V1_CloneVirtualMachineRequest: MutationMessage {}
 extension Covey_V1_CloneVirtualMachineRequest: NamedMessage {}
 extension Covey_V1_WriteExecRequest: TenantMessage {}
 extension Covey_V1_WriteExecRequest: NamedMessage {}
+extension Covey_V1_ListConnectionsRequest: TenantMessage {}
+extension Covey_V1_ListConnectionsRequest: NamedMessage {}
 extension Covey_V1_CreateVolumeRequest: MutationMessage {}
 extension Covey_V1_CreateVolumeRequest: NamedMessage {}
 extension Covey_V1_GetVolumeRequest: TenantMessage {}

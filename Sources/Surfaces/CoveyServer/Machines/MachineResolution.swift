@@ -26,6 +26,7 @@ struct MachineResolution: Sendable {
             try await context.repositories.nodes.require(.sandboxes)
         }
         if spec.driverSelection != nil { try await context.repositories.nodes.require(.driverChoice) }
+        try await context.grantSecrets(of: spec, in: tenant, mustExist: !request.noStart, dryRun: dryRun)
         let shares = try shares(request.shares)
         if let target = routing.target {
             // A node that has not registered yet refuses by itself what it cannot run.

@@ -19,7 +19,9 @@ extension VirtualMachineService {
         if change.networks?.contains(where: { !$0.aliases.isEmpty }) == true {
             try await context.repositories.nodes.require(.containers)
         }
+        try await context.grantSecrets(of: change, in: Tenant(named: request.tenant), dryRun: true)
         try await context.preferNode(of: machine)
+        try await context.grantSecrets(of: change, in: Tenant(named: request.tenant), dryRun: request.dryRun)
         let validation = try await context.validation(on: machine.status.node)
         try validation.check(change)
         try validation.check(onExpiry: change.life.onExpiry, shares: machine.spec.shares)
@@ -70,6 +72,9 @@ extension VirtualMachineService {
         }
         if !request.dryRun, !machine.spec.networks.isEmpty {
             try await context.waitForNetworking(changed.after.metadata)
+        }
+        if !request.dryRun, !change.secrets.isEmpty || change.egress != nil {
+            try await context.applySecrets(to: changed.after)
         }
         return mutation(changed.after, plan(changed.before, changed.after))
     }

@@ -33,6 +33,16 @@ extension VirtualMachineService {
         return response
     }
 
+    package func listConnections(request: Covey_V1_ListConnectionsRequest, context call: ServerContext) async throws
+        -> Covey_V1_ListConnectionsResponse
+    {
+        let machine = try await machine(request.tenant, request.name)
+        let records = try await context.bounded("reading the connection log of vm \(machine.metadata.name)") {
+            try await $0.connections(on: machine.boundNode(), of: machine)
+        }
+        return .with { $0.items = records.map { Covey_V1_ConnectionRecord($0) } }
+    }
+
     package func getFigures(
         request: Covey_V1_GetFiguresRequest, context call: ServerContext
     ) async throws -> Covey_V1_GetFiguresResponse {

@@ -31,6 +31,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
             RPC("Fork", .tenant((.vm, .create), (.vm, .use)), .post("vms/{name}/fork")),
             RPC("Rename", .tenant((.vm, .change)), .post("vms/{name}/rename")),
             RPC("ListPorts", .tenant((.vm, .read)), .get("vms/{name}/ports")),
+            RPC("ListConnections", .tenant((.vm, .read)), .get("vms/{name}/connections")),
             RPC("SignalExec", .tenant((.vm, .use)), .post("vms/{name}/execs/{exec}/signal")),
             RPC("WriteExec", .tenant((.vm, .use)), .post("vms/{name}/execs/{exec}/input")),
             RPC("GetFigures", .tenant((.vm, .read)), .get("stats")),
@@ -38,6 +39,7 @@ package struct VirtualMachineService: Covey_V1_VirtualMachines.SimpleServiceProt
         models: [
             ModelForm(Covey_V1_Exec.self, ExecRecord.init), ModelForm(Covey_V1_FieldChange.self, FieldChange.init),
             ModelForm(Covey_V1_ListeningPort.self, ListeningPort.init),
+            ModelForm(Covey_V1_ConnectionRecord.self) { try ConnectionRecord($0) },
             ModelForm(Covey_V1_MachineUse.self, MachineUse.init),
             ModelForm(Covey_V1_VirtualMachine.self, VirtualMachine.init),
         ])

@@ -26,6 +26,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
         try Caller.acting.check(wish, in: try Tenant(named: request.tenant))
         try Names.check(wish.name, kind: "network")
         try context.validation.check(labels: wish.labels)
+        try await context.checkSupported(wish.egress)
         let facts = try await context.networks()
         guard wish.block6 == .none || facts.hasIPv6 else {
             throw CoveyError(
@@ -60,6 +61,7 @@ package struct NetworkService: Covey_V1_Networks.SimpleServiceProtocol, APIServi
         let change = try NetworkChange(request)
         guard !change.isEmpty else { throw CoveyError(.invalid, "the request changes nothing") }
         try Caller.acting.check(change, in: try Tenant(named: request.tenant))
+        try await context.checkSupported(change.egress)
         let networks = context.repositories.networks
         let network = try await networks.named(request.name, try Tenant(named: request.tenant))
         let updated = try await networks.update(

@@ -304,6 +304,12 @@ package protocol NodeGateway: Sendable {
     /// Waits until the node's firewall, ports and DNS reflect a generation of a VM or network.
     func waitForNetworking(on node: NodeID, of id: String, generation: Int64) async throws
 
+    /// Waits until the node's proxy and guests reflect a VM's secrets, or all stored secrets (nil).
+    func applySecrets(on node: NodeID, to machine: VirtualMachine?) async throws
+
+    /// A VM's connection log, the oldest first.
+    func connections(on node: NodeID, of machine: VirtualMachine) async throws -> [ConnectionRecord]
+
     /// What the node can do for networks.
     func networkFacts(on node: NodeID) async throws -> NetworkHostFacts
 

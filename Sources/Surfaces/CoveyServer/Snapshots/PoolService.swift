@@ -78,6 +78,7 @@ package struct PoolService: Covey_V1_Pools.SimpleServiceProtocol, APIService {
     ) async throws -> Covey_V1_VirtualMachineMutation {
         let claim = try PoolClaim(request)
         try context.validation.check(claim)
+        try await context.grantSecrets(of: claim, in: Tenant(named: request.tenant))
         if claim.onExpiry != nil || claim.isolated { try await context.repositories.nodes.require(.sandboxes) }
         let pool = try await pool(request.tenant, request.name)
         let requestID = context.requestID(request.requestID)

@@ -91,6 +91,10 @@ extension SnapshotService {
         }
         snapshot.spec.content.fitRootDisk(to: manifest.disk)
         try context.validation.check(snapshot.spec.content)
+        try await context.checkSupported(snapshot.spec.content.egress)
+        // A file must not claim the secrets of whoever imports it.
+        snapshot.spec.content.runtime?.secrets = []
+        snapshot.spec.content.runtime?.headers = []
         try await checkVolumes(of: snapshot)
         let image = try await image(of: manifest, tenant, requestID: requestID)
         let kernel = try await kernel(of: manifest, tenant)

@@ -92,6 +92,7 @@ package struct SnapshotService: Covey_V1_Snapshots.SimpleServiceProtocol, APISer
         if request.hasNewName {
             try await context.checkUse(ofVolumes: volumes, [.create, .use], in: tenant)
             try await context.checkCopy(snapshot.spec.content, in: tenant)
+            try await context.grantSecrets(of: claim, in: tenant)
             try snapshot.checkUsable()
             var content = try await context.repositories.content(of: snapshot)
             content.startsCold = request.cold

@@ -94,6 +94,10 @@ struct TaskSubmission {
         var machine = try await repositories.content(of: snapshot)
         (machine.restart, machine.idleStopMilliseconds, machine.placement) = (.never, nil, wish.placement)
         machine.placement?.nodeID = snapshot.status.node
+        var claim = PoolClaim()
+        claim.secrets.added = wish.runtimeOptions.secrets
+        try await context.grantSecrets(of: claim, in: tenant)
+        claim.secrets.apply(to: &machine)
         var spec = TaskSpec(program: program, machine: machine, options: request.options)
         (spec.snapshot, spec.pool) = (snapshot.metadata.id, pool?.metadata.id)
         return spec

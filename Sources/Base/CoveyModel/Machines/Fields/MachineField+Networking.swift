@@ -33,7 +33,7 @@ extension MachineField {
 
     package static let egress = MachineField(
         "egress", flag: "egress", Codecs.egress, example: "closed",
-        about: "Egress policy: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp]).",
+        about: "Egress policy: open, closed or RULE,… (HOST[:PORT], *.DOMAIN, CIDR[:PORT][/udp], [METHOD] URL).",
         standard: .text("network"), diff: .text("egress") { $0.egress?.description },
         read: { $0.spec.egress.map { EgressChoice.policy($0) } ?? .inherited },
         create: { if case .policy(let policy) = $1 { $0.egress = policy } },

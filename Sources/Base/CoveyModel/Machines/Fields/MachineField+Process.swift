@@ -1,7 +1,7 @@
 extension MachineField {
     /// What the VM runs, and how.
     static let process: [MachineField] = [
-        command, entrypoint, args, env, envFile, user, workdir, ulimits, sysctls, noInit,
+        command, entrypoint, args, env, envFile, secrets, secretFiles, user, workdir, ulimits, sysctls, noInit,
     ]
 
     package static let command = MachineField(
@@ -31,6 +31,27 @@ extension MachineField {
     package static let envFile = MachineField(
         "envFile", flag: "env-file", Codecs.string.list, example: "app.env",
         about: "Read variables from a file of NAME=VALUE lines. Variables set directly take precedence.")
+
+    package static let secrets = secretField(
+        "secrets", flag: "secret", isFile: false, example: "GH_TOKEN=github",
+        about: "Set a variable from a secret: VARIABLE=SECRET. A secret with hosts gives only a placeholder.")
+
+    package static let secretFiles = secretField(
+        "secretFiles", flag: "secret-file", isFile: true, example: "/run/secrets/password=db",
+        about: "Provide a secret as a file in memory: /PATH=SECRET.")
+
+    private static func secretField(_ name: String, flag: String, isFile: Bool, example: String, about: String)
+        -> MachineField
+    {
+        let codec = FieldCodec<SecretUse>.text { SecretUse($0).flatMap { $0.isFile == isFile ? $0 : nil } }
+        return MachineField(
+            name, flag: flag, codec.unordered, example: example, about: about,
+            read: { $0.spec.secrets.filter { $0.isFile == isFile } }, create: { $0.runtimeOptions.secrets += $1 },
+            update: { change, uses in
+                change.secrets.added += uses.added
+                change.secrets.removed += uses.removed.map(\.target)
+            })
+    }
 
     package static let user = MachineField(
         "user", flag: "user", Codecs.string, example: "1000:1000",

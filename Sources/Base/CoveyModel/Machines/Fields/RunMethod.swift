@@ -20,7 +20,8 @@ package enum RunMethod: Sendable, CaseIterable {
             guard request != allowed else { return }
             throw CoveyError(
                 .invalid, "the VM of this task is configured by the snapshot, not by \(request.flags(beyond: allowed))",
-                remedy: "of the VM options, use only --label, --env, --user, --workdir, --priority and --preemptible")
+                remedy: "of the VM options, use only --label, --env, --secret, --secret-file, --user, --workdir, "
+                    + "--priority and --preemptible")
         case .pool:
             var allowed = Self.common(request)
             (allowed.ttl, allowed.egress) = (request.ttl, request.egress)
@@ -34,7 +35,7 @@ package enum RunMethod: Sendable, CaseIterable {
         CoveyError(
             .invalid,
             "a pool's VMs are configured by its snapshot, not by \(flags): the only VM options allowed with --pool are "
-                + "--name, --label, --env, --env-file, --ttl, --egress and --timeout")
+                + "--name, --label, --env, --env-file, --secret, --secret-file, --ttl, --egress and --timeout")
     }
 
     /// The options that any VM from a snapshot can get.
@@ -42,6 +43,7 @@ package enum RunMethod: Sendable, CaseIterable {
         var allowed = MachineRequest(image: "")
         (allowed.name, allowed.labels, allowed.environment) = (request.name, request.labels, request.environment)
         allowed.removeWhenStopped = request.removeWhenStopped
+        allowed.runtimeOptions.secrets = request.runtimeOptions.secrets
         return allowed
     }
 

@@ -34,6 +34,10 @@ package struct RuntimeOptions: Hashable, Codable, Sendable {
     @FalseWhenAbsent package var reachesHost = false
     /// Nil for a VM that always has a kernel of its own.
     package var kernelSharing: KernelSharing?
+    /// The secrets that its processes get as variables and files.
+    @EmptyWhenAbsent package var secrets: [SecretUse] = []
+    /// Headers that the egress proxy sets.
+    @EmptyWhenAbsent package var headers: [HeaderRule] = []
 
     /// The defaults.
     package init() {}

@@ -16,6 +16,7 @@ struct GuestSetup {
     let hooks: Hooks
     let networks: NetworkController
     let artifacts: LocalArtifacts
+    let secrets: NodeSecrets?
 
     func workload(of machine: VirtualMachine, _ abilities: GuestAbilities) async throws -> Workload {
         let image = try await artifacts.imageConfiguration(of: machine)
@@ -84,6 +85,10 @@ struct GuestSetup {
     }
 
     private func thaw(_ session: any GuestSession, _ run: ActiveRun, _ machine: VirtualMachine) async throws {
+        // A copy may have other secrets than its source, and values may have changed since the memory was saved.
+        if let secrets, session.hello.hasSecrets || !secrets.inputs(of: machine).isEmpty {
+            try await secrets.send(to: session, of: machine)
+        }
         var request = GuestGoingOn(clock: vm.clock.now(), seed: vm.node.makeSeed())
         request.sharesMemory = try await run.sharesMemory()
         request.copy = try await copy(of: machine, session)

@@ -16,6 +16,7 @@ import { badge, card, code, empty, link, loaded } from "../ui/widgets.js";
 import { eventTable } from "./events.js";
 import { snapshotsTab } from "./snapshots.js";
 import { vmActions } from "./vm-actions.js";
+import { connectionsTab } from "./vm-connections.js";
 import { filesTab } from "./vm-files.js";
 import { hasAgent, isReady, vmState } from "./vm-state.js";
 import { summaryTab } from "./vm-summary.js";
@@ -116,6 +117,7 @@ const TABS = [
   { path: "terminal", title: "Terminal", needs: ["vm:use"], render: terminalTab },
   { path: "files", title: "Files", needs: ["vm:use"], render: filesTab },
   { path: "ports", title: "Ports", needs: [], render: portsTab },
+  { path: "connections", title: "Connections", needs: [], render: connectionsTab },
   { path: "snapshots", title: "Snapshots", needs: ["snapshot:read"], render: snapshotsTab },
   { path: "events", title: "Events", needs: ["event:read"], render: eventsTab },
   { path: "json", title: "JSON", needs: [], render: jsonTab },

@@ -38,6 +38,8 @@ struct MCPCommand: ClientVerb {
     @Option(help: "Time after which the sandboxes are deleted if this command is killed (default: 5m).")
     var ttl: DurationArgument?
 
+    @OptionGroup var secrets: SecretOptions
+
     func perform(with client: CoveyClient) async throws {
         let settings = try settings()
         let (streams, signals) = (try StandardStreams(), SignalStream([SIGINT, SIGTERM, SIGHUP]))
@@ -62,6 +64,7 @@ struct MCPCommand: ClientVerb {
         machine.networks = network.map { [NetworkAttachment(network: $0)] } ?? (policy == .closed ? [] : nil)
         if machine.networks != [] { machine.egress = policy }
         machine.runtimeOptions.isolated = network == nil
+        machine.runtimeOptions.secrets = try secrets.uses()
         return SandboxSettings(machine: machine, most: max, lease: lease)
     }
 }

@@ -16,7 +16,7 @@ struct VMCommand: AsyncParsableCommand {
                 name: "Status",
                 subcommands: [
                     VMListCommand.self, VMInspectCommand.self, VMExplainCommand.self, VMStatsCommand.self,
-                    VMPortsCommand.self, VMTimelineCommand.self, VMWaitCommand.self,
+                    VMPortsCommand.self, VMConnectionsCommand.self, VMTimelineCommand.self, VMWaitCommand.self,
                 ]),
             CommandGroup(
                 name: "Update", subcommands: [VMSetCommand.self, VMRenameCommand.self, VMProtectCommand.self]),

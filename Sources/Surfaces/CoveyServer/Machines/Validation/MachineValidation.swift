@@ -83,6 +83,7 @@ package struct MachineValidation: Sendable {
         try check(shares: spec)
         try check(environment: spec.environment)
         try MachineFile.check(spec.files)
+        try spec.checkSecrets()
         try ShellAccess.check(machineKeys: spec.sshKeys)
         if let program = spec.program { try check(program) }
         try check(ready: spec.readyProbe, in: spec)

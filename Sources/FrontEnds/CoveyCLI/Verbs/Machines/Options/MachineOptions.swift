@@ -133,6 +133,7 @@ struct MachineOptions: ParsableArguments, Sendable {
         @Option(.sysctls, note: "Use NAME=VALUE.") var sysctl: [KeyValue] = []
         @Flag(name: .customLong("init"), inversion: .prefixedNo, help: "Run the command under an init, or as PID 1.")
         var usesInit = true
+        @OptionGroup var secrets: SecretOptions
 
         func apply(to request: inout MachineRequest) throws {
             request.runtimeOptions.user = user
@@ -140,6 +141,7 @@ struct MachineOptions: ParsableArguments, Sendable {
             request.runtimeOptions.ulimits = try ulimit.map { try ResourceLimit(text: $0) }
             if !sysctl.isEmpty { request.runtimeOptions.sysctls = sysctl.map }
             request.runtimeOptions.noInit = !usesInit
+            request.runtimeOptions.secrets = try secrets.uses()
         }
     }
 
@@ -213,6 +215,8 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     @Option(.egress, note: "Use network to inherit the policy of its networks.") var egress: EgressChoice?
     @Option(.networkLimit) var networkLimit: NetworkLimitArgument?
     @Option(.env, short: "e", note: "Use KEY=VALUE, or KEY- to remove one.") var env: [KeyChange] = []
+    @OptionGroup var secrets: SecretOptions
+    @Option(help: "Take away the secret in a variable or at a path. Repeatable.") var noSecret: [String] = []
     @Option(.labels, short: "l", note: "Use KEY=VALUE, or KEY- to remove one.") var label: [KeyChange] = []
     @Option(.description, note: "An empty value removes it.") var description: String?
     @Option(.restart) var restart: RestartPolicy?
@@ -229,6 +233,8 @@ struct MachineChangeOptions: ParsableArguments, Sendable {
     func change() throws -> MachineChange {
         var change = MachineChange()
         change.egress = egress
+        change.secrets.added = try secrets.uses()
+        change.secrets.removed = noSecret
         change.publish = publish.flatMap(\.ports)
         change.unpublish = unpublish.flatMap(\.ports)
         change.clusterPorts = clusterPort.flatMap(\.ports)

@@ -7,6 +7,7 @@ extension MachineRun {
     func claim(commandExec: String?) throws -> PoolClaim {
         var claim = PoolClaim(removeWhenStopped: rm)
         claim.commandExec = commandExec
+        claim.secrets.added = request.runtimeOptions.secrets
         (claim.labels, claim.environment) = (request.labels, request.environment)
         (claim.ttl, claim.egress) = (request.ttl, request.egress)
         let others = [
@@ -73,7 +74,8 @@ extension MachineRun {
         if claim.isApplied(to: taken.subject) { return taken }
         _ = try await client.machines.delete(taken.subject.metadata.id.description, force: true)
         throw CoveyError(
-            .unsupported, "the daemon is too old to apply --label, --env, --ttl or --egress to a VM from a pool",
+            .unsupported,
+            "the daemon is too old to apply --label, --env, --secret, --ttl or --egress to a VM from a pool",
             remedy: "upgrade the daemon, or omit these options")
     }
 
@@ -95,6 +97,7 @@ extension PoolClaim {
     func isApplied(to machine: VirtualMachine) -> Bool {
         labels.allSatisfy { machine.metadata.labels[$0.key] == $0.value }
             && environment.allSatisfy { machine.spec.environment[$0.key] == $0.value }
+            && secrets.added.allSatisfy(machine.spec.secrets.contains)
             && (ttl == nil || machine.spec.expiresAt != nil) && (egress == nil || machine.spec.egress == egress)
     }
 }

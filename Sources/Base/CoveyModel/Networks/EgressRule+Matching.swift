@@ -1,0 +1,27 @@
+extension EgressRule {
+    package var isByName: Bool {
+        switch target {
+        case .block: false
+        case .name, .domain: true
+        }
+    }
+
+    package func covers(_ address: IPAddress) -> Bool {
+        guard case .block(let block) = target else { return false }
+        return block.contains(address)
+    }
+
+    /// - Parameter name: In lower case, without a final dot.
+    package func covers(_ name: String) -> Bool {
+        switch target {
+        case .block: false
+        case .name(let wanted): name == wanted
+        case .domain(let domain): name.hasSuffix("." + domain)
+        }
+    }
+}
+
+extension EgressPolicy {
+    /// Empty unless it is an allow-list.
+    package var rules: [EgressRule] { if case .only(let rules) = self { rules } else { [] } }
+}

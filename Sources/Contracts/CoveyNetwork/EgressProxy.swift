@@ -1,0 +1,73 @@
+package import CoveyModel
+
+/// The process that checks names and sends secrets for the connections that the firewall diverts to it.
+package protocol EgressProxy: Sendable {
+    /// The VMs that it serves, which an earlier daemon may have given it.
+    func machines() async -> Set<MachineID>
+
+    /// Makes it serve exactly these VMs. It is started if necessary, and stopped when there are none (nil is returned).
+    func apply(_ machines: [MachineID: ProxiedMachine], trust: ProxyTrust) async throws -> ProxyPorts?
+
+    /// Returns when a proxy has exited that was still needed.
+    func waitForFailure() async throws
+}
+
+/// Where connections and lookups are noted until they are written to their VM's log.
+package protocol ConnectionSource: Sendable {
+    /// Returns and forgets what was noted since the last call.
+    func takeRecords() async -> [MachineID: [ConnectionRecord]]
+}
+
+/// The TCP ports of the proxy, on all addresses of the host.
+package struct ProxyPorts: Hashable, Codable, Sendable {
+    package let general: UInt16
+    /// For destinations that only a rule with an ``HTTPScope`` allows.
+    package let scoped: UInt16
+
+    package init(general: UInt16, scoped: UInt16) {
+        self.general = general
+        self.scoped = scoped
+    }
+}
+
+/// What the proxy knows of one VM.
+package struct ProxiedMachine: Hashable, Codable, Sendable {
+    /// The egress policy of each of its addresses.
+    package var policies: [IPAddress: EgressPolicy] = [:]
+    /// By name: its secrets with hosts, and those of its header rules.
+    package var secrets: [String: DecryptedSecret] = [:]
+    package var headers: [HeaderRule] = []
+
+    package init() {}
+
+    /// The servers that get a secret or a header.
+    package var hosts: [HostPattern] { secrets.values.flatMap(\.hosts) + headers.map(\.host) }
+
+    /// Whether the proxy may end TLS connections, so that the guest has to trust its CA.
+    package var needsCA: Bool {
+        !hosts.isEmpty || policies.values.contains { $0.rules.contains { $0.http?.isTLS == true } }
+    }
+}
+
+/// What the proxy uses for all VMs.
+package struct ProxyTrust: Hashable, Codable, Sendable {
+    /// The CA of the certificates that guests are shown, in PEM form.
+    package struct Authority: Hashable, Codable, Sendable {
+        package let certificate: String
+        package let key: SecretValue
+
+        package init(certificate: String, key: SecretValue) {
+            self.certificate = certificate
+            self.key = key
+        }
+    }
+
+    /// Nil while no VM needs it.
+    package var authority: Authority?
+    /// The CAs that servers are verified with, beside the host's.
+    package var roots: [String] = []
+    /// The guests' HTTP proxy, whose requests name other hosts.
+    package var forwardProxy: HostPattern?
+
+    package init() {}
+}

@@ -1,0 +1,238 @@
+"""Secrets and the egress proxy, against the sites of Internet/sites.py."""
+
+import asyncio
+import hashlib
+import json
+import os
+import signal
+import subprocess
+import tempfile
+import uuid
+from pathlib import Path
+
+from e2b import Sandbox, Secret
+from mcp import Client, StdioServerParameters
+from support import Case, covey, eventually, restart_daemon
+
+HOST = Path(os.environ["COVEY_TEST_REQUESTS"])
+CURL = 'curl -sS -m 120 -H "Authorization: Bearer $TOKEN"'
+ASK = f"{CURL} https://api.example/"
+CLIENTS = {
+    "curl": f"{CURL} $URL",
+    "git": "git ls-remote https://x:$TOKEN@${URL#https://}repo main | cut -f 1",
+    "python": """python3.13 -c 'import os, urllib.request as u; e = os.environ
+print(u.urlopen(u.Request(e["URL"], headers={"Authorization": "Bearer " + e["TOKEN"]})).read().decode())'""",
+    "node": """node -e 'const e = process.env
+https.get(e.URL, {headers: {Authorization: "Bearer " + e.TOKEN}}, (response) => response.pipe(process.stdout))'""",
+}
+WEBSOCKET = """node --experimental-websocket -e 'const socket = new WebSocket("wss://api.example/")
+socket.onmessage = ({data}) => { console.log(data); setTimeout(() => socket.send(data), 200) }'"""
+
+
+def digest(text):
+    return hashlib.sha1(text.encode()).hexdigest()
+
+
+def sh(script, vm="agent"):
+    """The output and the errors, whatever the exit status."""
+    return covey("exec", vm, "--", "sh", "-c", f"({script}) 2>&1; true")
+
+
+def store(verb, name, *options):
+    value = uuid.uuid4().hex
+    covey("secret", verb, name, *options, stdin=value + "\n")
+    return value
+
+
+def logged(vm="agent", **wanted):
+    records = json.loads(covey("vm", "connections", vm, "-o", "json"))
+    return [record for record in records if all(str(v) in str(record["attempt"].get(k)) for k, v in wanted.items())]
+
+
+def proxies():
+    instance = json.loads((HOST / "r/state/identity.json").read_text())["instance"]
+    found = subprocess.getoutput(f"grep -ls 'covey-{instance}.*/egress-proxy' /proc/[0-9]*/cgroup")
+    return [int(path.split("/")[2]) for path in found.split()]
+
+
+class Agent(Case):
+    @classmethod
+    def setUpClass(cls):
+        store("create", "api", "--for", "api.example", "--for", "wrong.example")
+        cls.password = store("create", "db")
+        secrets = ["--secret", "TOKEN=api", "--secret-file", "/run/secrets/db=db"]
+        names = [f"--add-host={name}.example:203.0.113.1" for name in ("other", "third")]
+        covey("vm", "create", "--name", "agent", "-m", "512M", "--egress", "api.example", *secrets, *names, "dev")
+        cls.addClassCleanup(covey, "secret", "rm", "api", "db")
+        cls.addClassCleanup(covey, "rm", "-f", "agent")
+
+    def setUp(self):
+        self.value = store("set", "api")
+        self.digest = digest(self.value)
+        self.egress("api.example")
+
+    def egress(self, policy):
+        covey("vm", "set", "agent", "--egress", policy)
+
+    def test_clients_reach_one_name_of_an_address(self):
+        for name, client in CLIENTS.items():
+            with self.subTest(name):
+                self.assertEqual(sh(f"export URL=https://api.example/; {client}"), self.digest)
+                self.assertRegex(sh(f"export URL=https://other.example/; {client}").lower(), "access.*denied|alert")
+        self.assertIn("Host is not the TLS server name", sh(f"{ASK} -H 'Host: other.example'"))
+        self.assertIn("no egress rule", sh("curl -s http://other.example:8080/"))
+        self.assertEqual(sh("bash -c 'exec 3<>/dev/tcp/api.example/7000; printf hello >&3; head -c 5 <&3'"), "hello")
+        sh("getent hosts nowhere.example; curl -s 203.0.113.2")
+        self.assertTrue(logged(kind="https", verdict="allowed", name="api.example", detail="sent secret api"))
+        self.assertTrue(logged(kind="tls", verdict="denied", name="other.example"))
+        self.assertTrue(logged(kind="dns", verdict="denied", name="nowhere.example"))
+        self.assertTrue(logged(kind="tcp", verdict="denied", address="203.0.113.2", port=80))
+
+    def test_only_its_verified_hosts_get_the_value(self):
+        unreplaced = digest(sh("echo $TOKEN"))
+        self.assertEqual(sh(f"{CURL} http://api.example:8080/"), unreplaced)
+        self.assertTrue(logged(kind="http", detail="not replaced"))
+        self.egress("open")
+        self.assertEqual(sh(f"{ASK} --resolve 'api.example:443:[2001:db8:2::1]'"), self.digest)
+        for url in ("other.example", "api.example:8443", "203.0.113.1 -H 'Host: api.example'"):
+            self.assertEqual(sh(f"{CURL} https://{url}"), unreplaced)
+        self.assertIn("issuer: CN=sites-ca", sh("curl -sv https://other.example/"))
+        self.assertIn("curl: (35)", sh(f"{CURL} -k https://wrong.example/"))
+        self.assertTrue(logged(verdict="failed", name="wrong.example", detail="certificate"))
+
+    def test_methods_and_paths(self):
+        self.egress("GET https://api.example/v1/*")
+        self.assertEqual(sh(f"{ASK}v1/a"), self.digest)
+        for request in ("v2/a", "v1/a -d x", "v1/../v2 --path-as-is", "v1/a https://api.example/v2"):
+            self.assertIn("no egress rule", sh(ASK + request))
+        self.assertIn("curl: (35)", sh("curl -sS https://203.0.113.1/v2"))
+
+    def test_large_bodies(self):
+        expected = hashlib.sha1(bytes(16 << 20)).hexdigest()
+        for url in ("https://api.example", "https://api.example:8443", "http://api.example:8080"):
+            self.assertEqual(sh(f"curl -sS {url}/megabytes/16 | (sleep 2; curl -sS --data-binary @- {url})"), expected)
+
+    def test_the_value_is_nowhere(self):
+        self.assertIn(f"X-Seen: Bearer {sh('echo $TOKEN')}", sh(f"{ASK} -i"))
+        self.assertEqual(sh(f"{CURL} https://api.example/; cat /run/secrets/db"), f"{self.digest}\n{self.password}")
+        out = Path(self.enterContext(tempfile.TemporaryDirectory(dir=HOST)))
+        covey("system", "backup", out / "backup")
+        covey("system", "bundle", out / "bundle.tar.gz")
+        subprocess.check_call(["tar", "-xf", "bundle.tar.gz"], cwd=out)
+        calls = ["secret ls", "secret inspect api", "vm inspect agent", "vm connections agent", "audit ls", "events"]
+        (out / "replies").write_text("".join(covey(*call.split(), "-o", "json") for call in calls))
+        covey("snapshot", "create", "agent", "memory")
+        self.addCleanup(covey, "snapshot", "rm", "memory")
+
+        def files_with(text):
+            words = ["grep", "-rlFsz", "--exclude-dir=images", "-e", text, HOST]
+            return subprocess.run(words, capture_output=True, text=True, check=False).stdout.split()
+
+        self.assertEqual(files_with(self.value), [])
+        # The search does see the guest's memory, and only that has a secret without hosts.
+        self.assertEqual({"/.snapshots/" in path for path in files_with(self.password)}, {True})
+
+    def test_copies_use_the_current_value(self):
+        covey("snapshot", "create", "agent", "warm")
+        self.addCleanup(covey, "snapshot", "rm", "warm")
+        covey("pool", "create", "ci", "--from", "warm", "--size", "1")
+        self.addCleanup(covey, "pool", "rm", "ci")
+        covey("vm", "suspend", "agent")
+        current = digest(store("set", "api"))
+        Agent.password = store("set", "db")
+        covey("secret", "rotate-key")
+        covey("vm", "resume", "agent")
+        copy = covey("fork", "-q", "agent")
+        self.addCleanup(covey, "rm", "-f", copy)
+        script = f"{ASK}; cat /run/secrets/db"
+        for vm in ("agent", copy):
+            self.assertEqual(sh(script, vm), f"{current}\n{self.password}")
+        own = digest(store("create", "own", "--for", "api.example"))
+        self.addCleanup(covey, "secret", "rm", "own")
+        claimed = covey("run", "--rm", "--pool", "ci", "--secret", "TOKEN=own", "--", "sh", "-c", script)
+        self.assertEqual(claimed, f"{own}\n{self.password}")
+
+    def test_z_streams_outlive_the_daemon_but_not_their_secret(self):
+        for name, client in (("stream", f"{ASK}stream -N -m 900"), ("socket", WEBSOCKET)):
+            covey("exec", "-d", "agent", "--", "sh", "-c", f"({client}; echo ended) >/tmp/{name} 2>&1")
+
+        def both_continue():
+            for name in ("stream", "socket"):
+                count = sh(f"cat /tmp/{name}").count("tick")
+                eventually(lambda name=name, count=count: sh(f"cat /tmp/{name}").count("tick") > count + 5)
+
+        both_continue()
+        [proxy] = proxies()
+        self.assertGreater(Path(f"/proc/{proxy}").stat().st_uid, 65535)
+        restart_daemon()
+        both_continue()
+        self.assertEqual((proxies(), sh(ASK)), ([proxy], self.digest))
+        covey("secret", "rm", "api", "db")
+        eventually(lambda: "ended" in sh("cat /tmp/stream"))
+        eventually(lambda: sh("echo $TOKEN; cat /run/secrets/db") == "")
+        self.refused(AssertionError, "--no-secret TOKEN", covey, "vm", "restart", "agent")
+        value = store("create", "api", "--for", "api.example")
+        store("create", "db")
+        covey("vm", "start", "agent")
+        os.kill(proxies()[0], signal.SIGKILL)
+        eventually(lambda: sh(ASK) == digest(value))
+        covey("vm", "set", "agent", "--no-secret", "TOKEN")
+        self.assertEqual(sh("echo $TOKEN"), "")
+        covey("vm", "stop", "agent")
+        eventually(lambda: not proxies())
+        self.assertTrue(logged(name="api.example"))
+
+
+class Sandboxes(Case):
+    def secret(self):
+        self.addCleanup(covey, "secret", "rm", "key")
+        return digest(store("create", "key", "--for", "api.example"))
+
+    def test_e2b(self):
+        made = Secret.create("Model", "first-value", metadata={"team": "a"})
+        rules = {"api.example": [{"transform": {"headers": {"Authorization": "Bearer " + Secret.fill("model")}}}]}
+        network = {"allow_out": ["api.example"], "deny_out": ["0.0.0.0/0"], "rules": rules}
+        box = self.keep(Sandbox.create(network=network))
+
+        def ask():
+            return box.commands.run(ASK, timeout=180).stdout.strip()
+
+        self.assertEqual(ask(), digest("first-value"))
+        self.assertEqual(box.get_info().network["rules"], rules)
+        self.assertEqual(Secret.update(made.secret_id, "second-value").version, 2)
+        self.assertEqual(ask(), digest("second-value"))
+        self.assertEqual([(one.name, one.metadata) for one in Secret.list().next_items()], [("model", {"team": "a"})])
+        box.update_network({})
+        self.assertEqual(ask(), digest(""))
+        self.assertEqual([Secret.destroy("model"), Secret.exists("model")], [True, False])
+
+    def test_mcp(self):
+        async def ask():
+            words = ["mcp", "--secret", "TOKEN=key", "--egress", "api.example:443"]
+            async with Client(StdioServerParameters(command="covey", args=words, env=dict(os.environ))) as client:
+                box = (await client.call_tool("create_sandbox", {})).structured_content["sandbox"]
+                return (await client.call_tool("run_command", {"sandbox": box, "command": ASK})).structured_content
+
+        expected = self.secret()
+        self.assertEqual(asyncio.run(ask())["stdout"].strip(), expected)
+
+    def test_task(self):
+        expected = self.secret()
+        self.assertEqual(covey("task", "run", "--secret", "TOKEN=key", "dev", "--", "sh", "-c", ASK), expected)
+
+    def test_stack(self):
+        expected = self.secret()
+        stack = "stack: s\nmachines:\n  web:\n    image: dev\n    secrets: [TOKEN=key]\n"
+        covey("apply", "-f", "-", stdin=stack)
+        self.addCleanup(covey, "rm", "-f", "web")
+        self.assertEqual(sh(ASK, "web"), expected)
+
+    def test_workspace(self):
+        expected = self.secret()
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        commit = "git init -q; git -c user.name=test -c user.email=test@example.com commit -q --allow-empty -m empty"
+        subprocess.check_call(commit, shell=True, cwd=directory)
+        options = ["--name", "work", "--image", "dev", "--secret", "TOKEN=key", "--egress", "https://api.example"]
+        self.addCleanup(covey, "rm", "-f", "work")
+        covey("workspace", "open", *options, directory)
+        self.assertEqual(sh(ASK, "work"), expected)
