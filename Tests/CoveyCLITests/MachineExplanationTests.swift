@@ -16,7 +16,9 @@ import Testing
         return machine
     }
 
-    private func condition(_ type: String, _ state: Condition.State, _ reason: String, _ message: String) -> Condition {
+    private func condition(_ type: ConditionType, _ state: Condition.State, _ reason: String, _ message: String)
+        -> Condition
+    {
         Condition(type: type, state: state, reason: reason, message: message, since: Timestamp(milliseconds: 0))
     }
 

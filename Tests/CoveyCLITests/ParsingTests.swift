@@ -60,7 +60,9 @@ import Testing
         ["snapshot", "import", "one.snapshot", "two"],
         ["pool", "ls"], ["pool", "create", "ci", "--from", "one", "--size", "3"], ["pool", "set", "ci", "--size", "5"],
         ["pool", "inspect", "ci"], ["pool", "rm", "ci"],
-        ["network", "ls"], ["network", "create", "web"], ["network", "set", "web", "--isolated"],
+        ["network", "ls"], ["vm", "connections", "a"], ["secret", "ls"], ["secret", "create", "a"],
+        ["secret", "set", "a"], ["secret", "inspect", "a"], ["secret", "rm", "a"], ["secret", "rotate-key"],
+        ["network", "create", "web"], ["network", "set", "web", "--isolated"],
         ["network", "inspect", "web"], ["network", "rm", "web"], ["vm", "set", "web", "--egress", "closed"],
         ["vm", "rename", "web", "shop"], ["vm", "clone", "web", "shop"], ["vm", "protect", "web"],
         ["stop", "web"], ["start", "web"], ["restart", "web"], ["kill", "web"], ["rm", "web"], ["inspect", "web"],
@@ -119,7 +121,7 @@ import Testing
                 [
                     "vm", "image", "kernel", "volume", "network", "node", "registry", "operation", "config", "system",
                     "workspace", "snapshot", "pool", "cluster", "tenant", "quota", "audit", "context", "auth", "token",
-                    "role", "task", "docker", "e2b", "backup",
+                    "role", "task", "docker", "e2b", "backup", "secret",
                 ]
                 .contains(
                     words[0])
@@ -300,7 +302,7 @@ import Testing
             ["ps", "-o", "xml"], ["volume", "create", "data"], ["volume", "create", "data", "--size", "much"],
             ["volume", "attach", "data", "web"], ["run", "--volume", "data", "x"], ["run", "--scratch", "x", "y"],
             ["run", "--network", "none", "--network", "web", "x"], ["run", "--network", "web:ip=1", "x"],
-            ["run", "-p", "80:", "x"], ["run", "--egress", "http://x", "y"], ["run", "--network-limit", "fast", "x"],
+            ["run", "-p", "80:", "x"], ["run", "--egress", "ftp://x", "y"], ["run", "--network-limit", "fast", "x"],
             ["run", "--disk-limit", "1M,packets=1", "x"], ["network", "create", "web", "--block", "10.0.0.1/24"],
             ["network", "create", "web", "--isolated", "--shared"], ["network", "set", "web"], ["vm", "set", "web"],
             ["vm", "set", "web", "-l", "a=b", "-l", "a-"], ["vm", "set", "web", "--label", "-"],

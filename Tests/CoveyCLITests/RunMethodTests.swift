@@ -11,7 +11,7 @@ import Testing
     /// Besides `run`, stacks and the API, the methods that honour each option. The others must refuse it.
     static let honoured: [String: Set<RunMethod>] = {
         let rows: [(Set<RunMethod>, String)] = [
-            ([.task, .taskFromSnapshot, .pool], "label env env-file entrypoint"),
+            ([.task, .taskFromSnapshot, .pool], "label env env-file entrypoint secret secret-file"),
             ([.task, .taskFromSnapshot], "user workdir priority preemptible"),
             ([.task, .pool], "egress"),
             ([.pool], "ttl"),

@@ -42,7 +42,7 @@ func encode(_ value: some Encodable) throws -> String {
             "10.0.0.0/33", "[fd00::1", "fd00::1]", "[fd00::1]:", "[fd00::1]:/udp", "[fd00::1]x", "[1.2.3.4]:80",
             "[example.com]:80", "[]:80", "fd00::/64:80", "a,b", "é.com", "a\u{0}b",
             "\(String(repeating: "a", count: 64)).com",
-            "\(String(repeating: "a.", count: 127))com", "://x", "http://x", "user@host",
+            "\(String(repeating: "a.", count: 127))com", "://x", "ftp://x", "user@host",
         ])
     func noRules(_ text: String) { #expect(EgressRule(text) == nil, "\(text)") }
 

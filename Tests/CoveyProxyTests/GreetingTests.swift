@@ -42,7 +42,8 @@ import Testing
 
     @Test("more bytes never change a verdict")
     func fuzz() throws {
-        for bytes in Fuzzer([try hello("api.example"), Array("GET / HTTP/1.1\r\n".utf8)], rounds: 2000) {
+        for input in Fuzzer([try hello("api.example"), Array("GET / HTTP/1.1\r\n".utf8)], rounds: 2000) {
+            let bytes = input.bytes
             #expect([.incomplete, Greeting(bytes[...])].contains(Greeting(bytes.prefix(bytes.count * 3 / 4))))
         }
     }

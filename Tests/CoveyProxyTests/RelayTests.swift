@@ -69,14 +69,15 @@ private func request(_ line: String = "GET /", _ headers: String..., host: Strin
 @Suite("HTTP through the egress proxy") struct RelayTests {
     private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
-    @Test("a value goes into request headers only, and is taken out of response headers")
+    @Test("a value goes only into the headers of credentials, and is taken out of response headers")
     func substitution() throws {
         var relay = try Relay()
         defer { relay.close() }
         func message(_ secret: String) -> String {
             let basic = Data("user:\(secret)".utf8).base64EncodedString()
             return request(
-                "POST /\(Relay.token)", "X-Key: \(secret)", "Authorization: Basic \(basic)",
+                "POST /\(Relay.token)", "X-Key: \(secret)", "X-Api-Version: \(Relay.token)",
+                "Authorization: Basic \(basic)",
                 "Content-Length: \(Relay.token.count)") + Relay.token
         }
         #expect(relay.send(message(Relay.token)) == message(Relay.value))
@@ -85,7 +86,7 @@ private func request(_ line: String = "GET /", _ headers: String..., host: Strin
                 "X: \(Relay.token)\u{301}"))
         #expect(relay.send(request("TRACE /", "X-Key: \(Relay.token)")).contains(Relay.token))
         relay.machine.secrets = [:]
-        #expect(try relay.apply().contains("sent secret key"))
+        #expect(try relay.apply().joined().contains("sent secret key"))
         #expect(relay.send(message(Relay.token)) == message(Relay.token))
     }
 
@@ -145,21 +146,25 @@ private func request(_ line: String = "GET /", _ headers: String..., host: Strin
             declined.send(request("GET /", "Connection: Upgrade", "Upgrade: h2c") + request(host: "other.example"))
                 == request("GET /", "Connection: Upgrade"))
         #expect(declined.respond(ok).contains("Connection: close"))
+        let smuggling = try Relay()
+        defer { smuggling.close() }
+        let withBody = request("GET /", "Content-Length: 1") + "P"
+        #expect(smuggling.send(withBody + request("GET /", "X-Key: \(Relay.token)")) == withBody)
     }
 
     @Test("no request sends the value to another host, and no response crashes the proxy")
     func fuzz() throws {
         let corpus = [
-            request("GET https://api.example/a", "X: \(Relay.token)") + "|" + ok,
+            request("GET https://api.example/a", "X-Key: \(Relay.token)") + "|" + ok,
             request("PUT /", "Transfer-Encoding: chunked")
                 + "1\r\na\r\n0\r\nA: b\r\n\r\n|HTTP/1.1 100 C\r\n\r\nHTTP/1.0 200 OK\r\n\r\nx",
             request("GET /", "Connection: upgrade", "Upgrade: x", "Authorization: Basic eDp5")
                 + "|HTTP/1.1 101 S\r\nUpgrade: x\r\n\r\nx|y",
         ]
-        for bytes in Fuzzer(corpus.map { Array($0.utf8) }, rounds: 1000) {
+        for input in Fuzzer(corpus.map { Array($0.utf8) }, rounds: 1000) {
             let relay = try Relay()
             defer { relay.close() }
-            for (index, part) in bytes.split(separator: UInt8(ascii: "|")).enumerated() {
+            for (index, part) in input.bytes.split(separator: UInt8(ascii: "|")).enumerated() {
                 let ends = index.isMultiple(of: 2) ? [relay.guest, relay.server] : [relay.server, relay.guest]
                 let text = relay.pass(Array(part), from: ends[0], to: ends[1])
                 #expect(

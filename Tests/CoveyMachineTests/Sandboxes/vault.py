@@ -45,7 +45,7 @@ def store(verb, name, *options):
 
 
 def logged(vm="agent", **wanted):
-    records = json.loads(covey("vm", "connections", vm, "-o", "json"))
+    records = json.loads(covey("vm", "connections", vm, "-o", "json"))["items"]
     return [record for record in records if all(str(v) in str(record["attempt"].get(k)) for k, v in wanted.items())]
 
 

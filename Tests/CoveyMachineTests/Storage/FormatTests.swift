@@ -34,7 +34,7 @@ struct FormatTests {
         ["vm", "ports", "web"], ["exec", "ls", "web"], ["image", "ls"], ["image", "inspect", "busybox"],
         ["image", "catalog"], ["kernel", "ls"], ["kernel", "catalog"], ["volume", "ls"], ["snapshot", "ls"],
         ["pool", "ls"],
-        ["network", "ls"],
+        ["network", "ls"], ["secret", "ls"], ["vm", "connections", "web"],
         ["node", "ls"], ["operation", "ls"], ["events"], ["system", "df"], ["version"], ["config", "show"],
         ["doctor", "--leaks"], ["image", "prune", "--dry-run"], ["vm", "prune", "--dry-run"], ["images"],
         ["inspect", "web"], ["tenant", "ls"], ["quota", "show"], ["audit", "ls"], ["audit", "verify"],
@@ -59,6 +59,8 @@ struct FormatTests {
         ["role", "rm", "r-F"], ["image", "share", "--off", "busybox"], ["tenant", "rm", "t-F"],
         ["task", "run", "--name", "j-F", "--cron", "@yearly", "--entrypoint", "true", "busybox"],
         ["task", "inspect", "j-F"], ["task", "cancel", "j-F"], ["task", "retry", "j-F"], ["task", "rm", "-f", "j-F"],
+        ["secret", "create", "s-F"], ["secret", "set", "s-F"], ["secret", "inspect", "s-F"], ["secret", "rotate-key"],
+        ["secret", "rm", "s-F"],
     ]
 
     /// What other suites walk: a stream, a terminal, a program's own output, another daemon, or minutes of work.
@@ -122,7 +124,7 @@ struct FormatTests {
     private static func verb(_ arguments: [String]) -> String {
         let groups = [
             "vm", "image", "kernel", "volume", "network", "snapshot", "pool", "node", "operation", "system", "registry",
-            "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup",
+            "config", "tenant", "quota", "audit", "context", "auth", "token", "role", "task", "backup", "secret",
         ]
         if arguments.starts(with: ["backup", "store"]) { return arguments.prefix(3).joined(separator: " ") }
         if groups.contains(arguments[0]) { return arguments.prefix(2).joined(separator: " ") }
@@ -130,7 +132,7 @@ struct FormatTests {
     }
 
     private func check(_ host: TestHost, _ arguments: [String], _ format: String) async throws {
-        let outcome = try await host.run(arguments + ["-o", format])
+        let outcome = try await host.run(arguments + ["-o", format], input: arguments[0] == "secret" ? [65] : [])
         try #require(outcome.code == 0, "\(arguments) -o \(format): \(outcome)")
         switch format {
         case "json":

@@ -49,6 +49,7 @@ struct HostAccessTests {
             "Backups/AddStore Backups/ListStores Backups/RemoveStore Backups/List Backups/Get Backups/Restore "
                 + "Backups/Verify Backups/Delete", .unrelated
         ),
+        ("Secrets/Create Secrets/Get Secrets/List Secrets/Update Secrets/Delete Secrets/RotateKey", .unrelated),
         ("Snapshots/Schedule", .uses(["machine=job"])),
         ("Snapshots/Restore", .uses(["name=job", "name=job&newName=restored"])),
         ("Snapshots/Replicate", .uses(["name=job&node=a"])),
@@ -81,7 +82,7 @@ struct HostAccessTests {
             VirtualMachines/Get VirtualMachines/Watch VirtualMachines/ListExecs VirtualMachines/ListPorts \
             VirtualMachines/Start VirtualMachines/Stop VirtualMachines/Kill VirtualMachines/Restart \
             VirtualMachines/Pause VirtualMachines/Resume VirtualMachines/Suspend VirtualMachines/Migrate \
-            VirtualMachines/Wait \
+            VirtualMachines/Wait VirtualMachines/ListConnections \
             Monitoring/MachineHistory Nodes/Explain Tasks/Get Tasks/Watch Tasks/Cancel Snapshots/Get Pools/Get
             """, .manages("name=job")
         ),

@@ -211,7 +211,7 @@ struct HTTPCallTests {
                 try await socket.frame(1, #"{"resize":{"columns":9,"rows":3}}"#)
                 #expect(try await socket.frame() == #"1 {"stderr":"OXgzCg=="}"#)
                 try await socket.frame(1, #"{"end":true}"#)
-                #expect(try await socket.frame() == #"1 {"exited":{"code":0}}"#)
+                #expect(try await socket.frame() == #"1 {"exited":{"code":0,"timedOut":false}}"#)
                 #expect(try await socket.frame() == "8 1000")
             }
             try await http.open("/v1/vms/web/dial?port=80", headers: RawHTTP.handshake) { _, socket in

@@ -47,6 +47,7 @@ SEEDS = [
     ("POST /v1/tokens", {"name": "seed", "role": "viewer"}),
     ("POST /v1/cluster/tokens", {"ttl": "1h"}),
     ("POST /v1/networks", {"name": "seed"}),
+    ("POST /v1/secrets", {"name": "seed", "value": "text", "hosts": ["a.example"]}),
     ("POST /v1/volumes", {"name": "seed", "sizeBytes": 64 << 20}),
     ("POST /v1/vms", {"name": "seed", "image": "base", "noNetwork": True, "labels": {"a": "b"}, "program": PROGRAM}),
     ("PATCH /v1/vms/{name}", {"description": "text"}),

@@ -178,7 +178,7 @@ class EndToEnd(unittest.TestCase):
             again.send(json.dumps({"resize": {"columns": 90, "rows": 20}}))
             expect(again, b"20 90")
             again.send(json.dumps({"signal": 1}))
-            self.assertEqual(json.loads(list(again)[-1]), {"exited": {"code": 129, "signal": 1}})
+            self.assertEqual(json.loads(list(again)[-1]), {"exited": {"code": 129, "signal": 1, "timedOut": False}})
             self.assertEqual(again.close_code, 1000)
 
     def wait_for_exit(self, started):

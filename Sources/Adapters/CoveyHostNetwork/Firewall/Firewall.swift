@@ -122,6 +122,6 @@ final class Firewall: Sendable {
         let line = errors.split(separator: "\n").first.map(String.init) ?? "no message"
         return CoveyError(
             .unsupported, "nft rejected the firewall rules: \(line)",
-            remedy: "the kernel needs nf_tables for inet and bridge, with nat, fib and conntrack")
+            remedy: "the kernel needs nf_tables for inet and bridge, with nat, redir, fib, limit and conntrack")
     }
 }

@@ -19,7 +19,7 @@ final class HTTPRelay: ChannelDuplexHandler {
     /// The requests whose responses have not ended.
     private var pending = CircularBuffer<CheckedRequest>()
     private var status = HTTPResponseStatus.ok
-    /// Whether the last request has asked for an upgrade, after which the decoder reads no other.
+    /// Whether no request may follow, as after one that asks for an upgrade.
     private var isLastRequest = false
     private var isDiscarding = false
     /// It is sent after the pending responses.
@@ -104,7 +104,7 @@ final class HTTPRelay: ChannelDuplexHandler {
         }
         do {
             let request = try CheckedRequest(head, on: route, verifiedName: verifiedName)
-            isLastRequest = head.headers.contains(name: "upgrade")
+            isLastRequest = head.headers.contains(name: "upgrade") || request.hasUnexpectedBody
             pending.append(request)
             responses.http.write(data: .head(request.head))
             context.fireChannelRead(Self.wrapInboundOut(.head(request.head)))

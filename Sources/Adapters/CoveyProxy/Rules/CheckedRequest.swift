@@ -53,6 +53,13 @@ struct CheckedRequest {
         self.secrets = secrets
     }
 
+    /// A server that ignores such a body reads it as a request, which could take in the next one with its secrets.
+    var hasUnexpectedBody: Bool {
+        ![.POST, .PUT, .PATCH].contains(head.method)
+            && (head.headers.contains(name: "transfer-encoding")
+                || head.headers.first(name: "content-length") ?? "0" != "0")
+    }
+
     /// Whether a changed route would allow it too, with the same secrets.
     func isAllowed(on route: Route, isTLS: Bool) -> Bool {
         route.allows(method: head.method.rawValue, target: target, to: name, isTLS: isTLS)

@@ -9,6 +9,9 @@ struct SecretSubstitution {
     /// A shorter value could be part of any header by chance.
     private static let shortestHidden = 8
 
+    /// Servers quote other headers in their errors, such as an API version that they do not know.
+    private static let credentialWords = ["auth", "cookie", "credential", "key", "password", "secret", "token"]
+
     private let route: Route
     private let server: String?
     private var sent: Set<String> = []
@@ -60,7 +63,14 @@ struct SecretSubstitution {
 
     private mutating func rewritten(_ name: String, _ value: String) -> String {
         if value.offset(of: Secret.placeholderPrefix) != nil {
-            return HeaderRule.reserved.contains(name.lowercased()) ? value : substituted(value)
+            let header = name.lowercased()
+            if Self.credentialWords.contains(where: { header.offset(of: $0) != nil }),
+                header.offset(of: "idempotency") == nil
+            {
+                return substituted(value)
+            }
+            problems.insert("a secret's placeholder was not replaced: its header is not for credentials")
+            return value
         }
         // git and `curl --user` send a token as the password of Basic authentication.
         guard value.utf8.lazy.map({ $0 | 32 }).starts(with: "basic ".utf8), name.lowercased() == "authorization",
