@@ -48,19 +48,23 @@ struct LongSecretTests {
 
     @Test("a restore on another host needs the key")
     func restore() async throws {
+        let saved = "/tmp/cvy-k-\(UInt32.random(in: .min ... .max))"
+        try makeFolder(saved)
+        defer { try? removeTree(saved) }
         try await TestHost.with(networking: false, templates: false) { old in
             try await old.succeed("secret", "create", "db", input: Array("password".utf8))
-            try await old.succeed("system", "backup", "\(old.folder)/backup")
-            try await TestHost.with(start: false, networking: false, templates: false) { new in
-                try await new.succeed("system", "restore", "\(old.folder)/backup", "--root", new.root)
-                try await new.start()
-                try await new.importKernel()
-                let run = ["run", "--rm", "--secret", "P=db", "busybox", "sh", "-c", "echo $P"]
-                let refused = try await new.run(run)
-                #expect(refused.code != 0 && refused.error.contains("secret-keys"), "\(refused)")
-                try await runScript(#"cp -a "$1/state/secret-keys" "$2/state/""#, old.root, new.root)
-                #expect(try await new.run(run).text == "password\n")
-            }
+            try await old.succeed("system", "backup", "\(saved)/backup")
+            try await runScript(#"cp -a "$1/state/secret-keys" "$2/""#, old.root, saved)
+        }
+        try await TestHost.with(start: false, networking: false, templates: false) { new in
+            try await new.succeed("system", "restore", "\(saved)/backup", "--root", new.root)
+            try await new.start()
+            try await new.importKernel()
+            let run = ["run", "--rm", "--secret", "P=db", "busybox", "sh", "-c", "echo $P"]
+            let refused = try await new.run(run)
+            #expect(refused.code != 0 && refused.error.contains("secret-keys"), "\(refused)")
+            try await runScript(#"cp -a "$1/secret-keys" "$2/state/""#, saved, new.root)
+            #expect(try await new.run(run).text == "password\n")
         }
     }
 }

@@ -46,12 +46,7 @@ struct ProxyController: Sendable {
         var trust = ProxyTrust()
         trust.roots = settings.certificates
         trust.forwardProxy = settings.proxy.flatMap(Self.host)
-        if !trusting.isEmpty {
-            // Without a CA, the proxy fails the connections that need one, and logs why.
-            do { trust.authority = try await secrets.cache.authority() } catch let error as CoveyError
-                where error.isLostSecret
-            { trust.authority = nil }
-        }
+        if !trusting.isEmpty { trust.authority = try await secrets.cache.authority() }
         secrets.setProxied(trusting)
         do { diversion.proxy = try await proxy.apply(machines, trust: trust) } catch {
             diversion.problem = CoveyError.wrapping(error)

@@ -76,8 +76,8 @@ final class NodeSecrets: Sendable {
                 if use.isFile { part.files[use.target] = text } else { part.variables[use.target] = text }
             } catch let error as CoveyError where error.isLostSecret { continue }
         }
-        guard let hosts = inputs.proxiedHosts else { return part }
-        part.certificates = node.settings.certificates + [try await cache.authority().certificate]
+        guard let hosts = inputs.proxiedHosts, let authority = try await cache.authority() else { return part }
+        part.certificates = node.settings.certificates + [authority.certificate]
         // Through the guests' HTTP proxy, these hosts would get no secret.
         for (name, value) in node.settings.proxyEnvironment where name.lowercased() == "no_proxy" {
             let names = hosts.map { String($0.name.drop { $0 == "*" }) }.sorted()

@@ -37,14 +37,15 @@ actor SecretCache {
     /// Reads again all that it has.
     func refresh() async throws { try await turns.run(0) { @Sendable in try await self.readAll() } }
 
-    func authority() async throws -> ProxyTrust.Authority {
-        if let cachedAuthority { return cachedAuthority }
-        return try await readAuthority()
+    /// Nil if it cannot be decrypted. The proxy then fails the connections that need it, and logs why.
+    func authority() async throws -> ProxyTrust.Authority? {
+        if cachedAuthority == nil { try await readAuthority() }
+        return cachedAuthority
     }
 
     private func readAll() async throws {
         try await read(Set(secrets.keys))
-        if cachedAuthority != nil { _ = try await readAuthority() }
+        if cachedAuthority != nil { try await readAuthority() }
     }
 
     private func read(_ keys: Set<Key>) async throws {
@@ -60,15 +61,19 @@ actor SecretCache {
         }
     }
 
-    private func readAuthority() async throws -> ProxyTrust.Authority {
-        let stored = try await vault.proxyCA {
-            let pair = try CertificateAuthority(name: "Covey egress CA", now: Date()).keyPair()
-            let authority = ProxyTrust.Authority(certificate: pair.certificate, key: SecretValue(pair.key))
-            return SecretValue(String(decoding: try JSONEncoder().encode(authority), as: UTF8.self))
+    private func readAuthority() async throws {
+        do {
+            let stored = try await vault.proxyCA(generate: Self.newAuthority)
+            cachedAuthority = try JSONDecoder().decode(ProxyTrust.Authority.self, from: Data(stored.text.utf8))
+        } catch let error as CoveyError where error.isLostSecret {
+            logger.error("cannot decrypt the egress proxy's CA", metadata: ["error": "\(error)"])
         }
-        let authority = try JSONDecoder().decode(ProxyTrust.Authority.self, from: Data(stored.text.utf8))
-        cachedAuthority = authority
-        return authority
+    }
+
+    private static func newAuthority() throws -> SecretValue {
+        let pair = try CertificateAuthority(name: "Covey egress CA", now: Date()).keyPair()
+        let authority = ProxyTrust.Authority(certificate: pair.certificate, key: SecretValue(pair.key))
+        return SecretValue(String(decoding: try JSONEncoder().encode(authority), as: UTF8.self))
     }
 }
 

@@ -73,7 +73,9 @@ extension VirtualMachineService {
         if !request.dryRun, !machine.spec.networks.isEmpty {
             try await context.waitForNetworking(changed.after.metadata)
         }
-        if !request.dryRun, !change.secrets.isEmpty || change.egress != nil {
+        // Only URL rules need something of the guest, which must not be able to delay another policy.
+        let needsCA = change.egress != nil && changed.after.spec.egress?.rules.contains { $0.http != nil } == true
+        if !request.dryRun, !change.secrets.isEmpty || needsCA {
             try await context.applySecrets(to: changed.after)
         }
         return mutation(changed.after, plan(changed.before, changed.after))
