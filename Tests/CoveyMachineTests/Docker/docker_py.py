@@ -5,6 +5,7 @@ It is also the pytest plugin that selects them.
 
 import os
 import re
+import shutil
 import sys
 
 import pytest
@@ -35,10 +36,13 @@ class DockerPy(Case):
             run("docker pull", name)
         # Some tests give a build less time than the builder's start takes.
         run("docker build", self.write("Dockerfile", "FROM busybox\n").parent)
+        # The tests of contexts leave files in their working directory.
+        source = f"{os.environ['FIXTURES']}/docker-py"
+        copy = shutil.copytree(source, self.directory / "source", ignore=shutil.ignore_patterns("contexts"))
         output = run(
             f"{sys.executable} -m pytest -q --tb=short --timeout=300 -p no:cacheprovider -p docker_py",
             *(f"tests/integration/{name}_test.py" for name in MODULES.split()),
-            cwd=f"{os.environ['FIXTURES']}/docker-py",
+            cwd=copy,
             env=os.environ | {"DOCKER_TEST_API_VERSION": "1.44", "HOME": str(self.directory)},
             timeout=1700,
         )
