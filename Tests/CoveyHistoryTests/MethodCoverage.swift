@@ -42,6 +42,10 @@ enum MethodCoverage {
             """
         ),
         (
+            "they change no disk; SecretTests and LongSecretTests run them",
+            "Secrets/Create Secrets/Update Secrets/Delete Secrets/RotateKey"
+        ),
+        (
             "they need restic, and change no existing disk; BackupTests and LongBackupTests run them",
             "Backups/RemoveStore Backups/Restore Backups/Verify Backups/Delete"
         ),
