@@ -10,7 +10,7 @@ struct FullDiskTests {
         "rm": ["-f", "chatty"], "pool rm": ["warm"], "snapshot rm": ["saved"], "task rm": ["done"],
         "vm rm": ["-f", "writer"], "vm prune": ["--force"], "volume rm": ["data"], "image rm": ["copy"],
         "image prune": [], "network rm": ["lan"], "token rm": ["key"], "role rm": ["few"], "tenant rm": ["team"],
-        "kernel rm": [],
+        "secret rm": ["api"], "kernel rm": [],
     ]
     /// Deleting verbs that free nothing on a single host's disk.
     private static let elsewhere = ["cluster token rm", "node rm", "context rm", "backup rm", "backup store rm"]
@@ -66,6 +66,7 @@ struct FullDiskTests {
             let outcome = try await host.run(command.split(separator: " ").map(String.init), limit: .seconds(180))
             try #require(outcome.code == 0, "\(command): \(outcome)")
         }
+        try await host.succeed("secret", "create", "api", input: [65])
         // Its output takes whatever space becomes free.
         try await host.succeed("exec", "-d", "chatty", "--", "sh", "-c", "while :; do seq 2000; sleep 1; done")
     }
