@@ -4,7 +4,7 @@ internal import CoveyNetwork
 /// The rules that divert connections to the egress proxy.
 ///
 /// The proxy connects to the original destination from the host, so only what the forward chains would allow is
-/// diverted. Everything else goes on to them.
+/// diverted. Everything else continues to them.
 struct ProxyRules {
     let plan: FirewallPlan
     /// The pattern of the instance's bridges.

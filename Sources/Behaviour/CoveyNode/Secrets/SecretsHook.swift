@@ -15,7 +15,7 @@ final class SecretsHook: PrestartHook, GuestConfigurationHook, RunObserver, Reco
         self.secrets = secrets
     }
 
-    /// A program could take a missing password for none. Saved memory goes on without the secret, as a running VM does.
+    /// A program could take a missing password for none. A saved VM resumes without the secret.
     func prestart(_ launch: inout Launch) async throws {
         if launch.restored == nil, !launch.plan.awaitsMigration { try await secrets.checkReadable(launch.machine) }
     }
