@@ -197,6 +197,8 @@ package struct Daemon: Sendable {
             { try await audit.run { try await repositories.nodes.store($0, of: identity.node) } },
         ]
         loops += telemetry.loops(server, state, member)
+        let tcp = Latch()
+        let frontEndSockets = Latch()
         if let peers, let own = cluster.identity {
             let certificates = CertificateController(
                 host: cluster, identity: own, contact: contact, trust: repositories.trust, peers: peers,
@@ -205,22 +207,31 @@ package struct Daemon: Sendable {
                 host: cluster, node: identity.node, nodes: repositories.nodes, peers: peers, certificates: certificates,
                 state: state, member: member, pool: pool, logger: logger)
             loops += [
-                { try await controller.run() }, { try await server.serveTCP(node: (adapters.shelf, agent.receiver)) },
+                { try await controller.run() },
+                { try await server.serveTCP(node: (adapters.shelf, agent.receiver)) { _ in tcp.raise() } },
             ]
         } else if settings.remote.listen != nil {
-            loops.append { try await server.serveTCP() }
+            loops.append { try await server.serveTCP { _ in tcp.raise() } }
+        } else {
+            tcp.raise()
         }
         if let frontEnds = settings.frontEnds {
             loops.append {
-                try await server.withInProcessAPI { try await frontEnds($0, membership == nil ? nil : nodeName) }
+                try await server.withInProcessAPI {
+                    try await frontEnds($0, membership == nil ? nil : nodeName, frontEndSockets.raise)
+                }
             }
+        } else {
+            frontEndSockets.raise()
         }
         let ending = Guarded(Ending.stopped)
         let changes = LoopService {
             try await cluster.waitForChange()
             ending.use { $0 = .restart }
         }
-        let serving = ServerService(server: server) {
+        let serving = ServerService(
+            server: server, listeners: [tcp, frontEndSockets, server.httpListening].compactMap(\.self)
+        ) {
             manager.started("listening on \(paths.socket)")
             onReady()
         }

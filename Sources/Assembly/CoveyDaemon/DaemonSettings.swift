@@ -64,7 +64,8 @@ package struct DaemonSettings: Sendable {
     /// The watchdog device that resets the host if the guard of its HA VMs is frozen; nil is none.
     package var clusterWatchdog: String?
     /// Serves other products' clients until it is cancelled. It gets the API and, in a cluster, this node's name.
-    package var frontEnds: (@Sendable (any InProcessAPI, String?) async throws -> Void)?
+    /// It calls its last argument once it listens, or has failed to.
+    package var frontEnds: (@Sendable (any InProcessAPI, String?, @escaping @Sendable () -> Void) async throws -> Void)?
     /// Makes the front end that shares the HTTP listener.
     package var httpFrontEnd: (@Sendable (any InProcessAPI) -> any HTTPFrontEnd)?
     /// A file of the web console by its path; nil if there is none.

@@ -15,11 +15,12 @@ struct LoopService: Service {
 /// The API. It lets calls that are under way end, for a moment.
 struct ServerService: Service {
     let server: APIServer
+    let listeners: [Latch]
     let onReady: @Sendable () -> Void
 
     func run() async throws {
         try await withGracefulShutdownHandler {
-            try await server.run(onReady: onReady)
+            try await server.run(after: listeners, onReady: onReady)
         } onGracefulShutdown: {
             server.beginShutdown()
         }

@@ -130,7 +130,7 @@ struct DaemonCommand: AsyncParsableCommand {
         let docker = DockerSettings(
             socket: DaemonEndpoint.dockerSocket(beside: folders.socket), group: settings.socketGroup,
             memory: configuration.dockerMemory)
-        settings.frontEnds = { await DockerServer(api: $0, settings: docker, node: $1).run() }
+        settings.frontEnds = { await DockerServer(api: $0, settings: docker, node: $1).run(onAttempt: $2) }
         settings.consoleFile = consoleFile
         settings.httpFrontEnd = { E2BServer(api: $0, domain: configuration.e2bDomain) }
         return settings

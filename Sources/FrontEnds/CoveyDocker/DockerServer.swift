@@ -39,10 +39,13 @@ package struct DockerServer: Sendable {
     }
 
     /// Runs until it is cancelled. A failure is logged, and does not stop the daemon.
-    package func run() async {
+    ///
+    /// - Parameter onAttempt: Is called when the socket listens, or cannot be bound.
+    package func run(onAttempt: @escaping @Sendable () -> Void) async {
         var pause = Duration.seconds(1)
         while !Task.isCancelled {
-            do { try await serve() } catch  where !Task.isCancelled {
+            do { try await serve(onListening: onAttempt) } catch  where !Task.isCancelled {
+                onAttempt()
                 logger.error(
                     "cannot serve the Docker API", metadata: ["socket": "\(settings.socket)", "error": "\(error)"])
                 // Back off: no event says that the socket can be bound again.
@@ -55,10 +58,11 @@ package struct DockerServer: Sendable {
     /// A client for what the front end does by itself.
     func ownClient() async throws -> CoveyClient { try await CoveyClient(api, for: .local(uid: 0, gid: 0, groups: [])) }
 
-    private func serve() async throws {
+    private func serve(onListening: @escaping @Sendable () -> Void) async throws {
         try await withThrowingDiscardingTaskGroup { group in
             group.addTask {
-                try await HTTPListener.serve(socket: settings.socket, group: settings.group) { exchange in
+                try await HTTPListener.serve(socket: settings.socket, group: settings.group, onListening: onListening) {
+                    exchange in
                     guard let peer = try await UnixPeer.of(exchange.channel).get(), let groups = peer.groups else {
                         throw CoveyError(.unauthenticated, "cannot identify the calling user")
                     }

@@ -52,7 +52,8 @@ package struct HTTPListener: Sendable {
     ///
     /// - Parameter group: The group that may connect; nil is this process's.
     package static func serve(
-        socket path: String, group: UInt32?, respond: @escaping @Sendable (HTTPExchange) async throws -> Void
+        socket path: String, group: UInt32?, onListening: @Sendable () -> Void = {},
+        respond: @escaping @Sendable (HTTPExchange) async throws -> Void
     ) async throws {
         // docker-java reuses a pooled connection without checking it.
         var limits = HTTPLimits()
@@ -76,6 +77,7 @@ package struct HTTPListener: Sendable {
                 try check("chmod", path) { chmod(bound, 0o660) }
                 try check("rename", path) { rename(bound, path) }
                 try removeTree(hidden)
+                onListening()
             }
         }
     }

@@ -23,7 +23,7 @@ package final class APIServer: Sendable {
     private let audit: AuditLog?
     private let diskGate: DiskGate?
 
-    /// Makes a server; it touches nothing until ``run(onReady:)``.
+    /// Makes a server; it touches nothing until ``run(after:onReady:)``.
     ///
     /// - Parameters:
     ///   - settings: What the configuration says.
@@ -69,9 +69,11 @@ package final class APIServer: Sendable {
 
     /// Binds the socket and serves until ``beginShutdown()`` or until it is cancelled; then the socket's file is gone.
     ///
-    /// - Parameter onReady: Called once, when callers can connect.
+    /// - Parameters:
+    ///   - listeners: Are raised when the other listeners are bound. No call is answered before.
+    ///   - onReady: Called once, when callers can connect.
     /// - Throws: ``ErrorCode/conflict`` where another daemon serves there.
-    package func run(onReady: @escaping @Sendable () -> Void = {}) async throws {
+    package func run(after listeners: [Latch] = [], onReady: @escaping @Sendable () -> Void = {}) async throws {
         let socket = try ListeningSocket(path: context.settings.socket, group: context.settings.socketGroup)
         let transport = HTTP2ServerTransport.Posix(
             listeningSocketDescriptor: Int(try socket.duplicate()), transportSecurity: .plaintext,
@@ -79,6 +81,10 @@ package final class APIServer: Sendable {
         let server = makeServer(transport, callers: .peerCredentials)
         logger.info("serving", metadata: ["socket": "\(socket.path)"])
         do {
+            try await withDeadline(.seconds(120), "binding the daemon's listeners") {
+                for listener in listeners { await listener.wait() }
+            }
+            try Task.checkCancellation()
             try await withTaskCancellationHandler {
                 try await withThrowingDiscardingTaskGroup { group in
                     group.addTask { try await server.serveUntilCancelled() }
@@ -131,7 +137,7 @@ package final class APIServer: Sendable {
     ///
     /// - Parameters:
     ///   - node: What other nodes ask of this one; nil on a standalone host.
-    ///   - onListening: Gets each IPv4 port that it has bound.
+    ///   - onListening: Gets the port of the first address, once all are bound.
     package func serveTCP(
         node: (artifacts: any ArtifactSource, machines: any MachineReceiver)? = nil,
         onListening: @escaping @Sendable (UInt16) -> Void = { _ in }
@@ -153,27 +159,44 @@ package final class APIServer: Sendable {
             ]
         }
         try await withThrowingDiscardingTaskGroup { group in
+            var transports: [HTTP2ServerTransport.Posix] = []
             for address in addresses {
                 let transport = HTTP2ServerTransport.Posix(
                     address: .init(address), transportSecurity: .plaintext, config: config)
                 let server = makeServer(transport, callers: .remote(authenticator), extra: extra)
                 group.addTask { try await Self.serve(server, at: address) }
-                group.addTask {
-                    if let port = try? await transport.listeningAddress.ipv4?.port { onListening(UInt16(port)) }
-                }
+                transports.append(transport)
             }
-            guard let host = context.cluster, let identity, identity.isVoter else { return }
-            let address = NodeAddress(ip: identity.address.ip, port: identity.address.joinPort)
-            var config = transportConfiguration
-            config.rpc.maxRequestPayloadSize = 64 << 10
-            let enrollment = GRPCServer(
-                transport: HTTP2ServerTransport.Posix(
+            if let host = context.cluster, let identity, identity.isVoter {
+                let address = NodeAddress(ip: identity.address.ip, port: identity.address.joinPort)
+                var config = transportConfiguration
+                config.rpc.maxRequestPayloadSize = 64 << 10
+                let transport = HTTP2ServerTransport.Posix(
                     address: .init(address), transportSecurity: try NodeTLS(identity).enrollmentServer(), config: config
-                ),
-                services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
-            group.addTask { try await Self.serve(enrollment, at: address) }
+                )
+                let enrollment = GRPCServer(
+                    transport: transport,
+                    services: [EnrollmentService(context, host: host, identity: identity, logger: logger)])
+                group.addTask { try await Self.serve(enrollment, at: address) }
+                transports.append(transport)
+            }
+            if let port = await Self.boundPorts(of: transports)?.first { onListening(port) }
         }
     }
+
+    /// Nil if one of them cannot be bound.
+    private static func boundPorts(of transports: [HTTP2ServerTransport.Posix]) async -> [UInt16]? {
+        var ports: [UInt16] = []
+        for transport in transports {
+            // Its server reports the failure.
+            guard let address = try? await transport.listeningAddress else { return nil }
+            ports.append(UInt16(address.ipv4?.port ?? address.ipv6?.port ?? 0))
+        }
+        return ports
+    }
+
+    /// Is raised when `http.listen` is bound; nil without that setting.
+    package var httpListening: Latch? { context.settings.remote.http == nil ? nil : context.http.listening }
 
     /// Serves the HTTP API and the web console until it is cancelled; at `http.listen` also health checks and metrics.
     ///

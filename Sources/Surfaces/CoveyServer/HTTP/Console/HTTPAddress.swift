@@ -13,7 +13,8 @@ final class HTTPAddress: Sendable {
     /// Holds the port and the end of the last session, so that a daemon that restarts serves the open pages again.
     private let file: String
     private let now: @Sendable () -> Timestamp
-    private let (requested, listening) = (Latch(), Latch())
+    private let requested = Latch()
+    let listening = Latch()
     private let bound = Mutex<NodeAddress?>(nil)
 
     init(configured: NodeAddress?, file: String, now: @escaping @Sendable () -> Timestamp) {
