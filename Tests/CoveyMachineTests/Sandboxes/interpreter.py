@@ -88,7 +88,7 @@ class WarmKernel(Case):
         self.assertEqual(box.run_code(identity).text, "own" + box.sandbox_id)
 
         box.files.write("tiny-1-py3-none-any.whl", wheel())
-        box.run_code("!pip install --no-index ./tiny-1-py3-none-any.whl")
+        box.run_code("!pip install --no-index ./tiny-1-py3-none-any.whl", timeout=1200)
         self.assertEqual("".join(box.run_code("import tiny; tiny.main()\n!tiny").logs.stdout).split(), ["tiny"] * 2)
 
         stubborn = "import time\nwhile True:\n    try: time.sleep(60)\n    except: pass"
