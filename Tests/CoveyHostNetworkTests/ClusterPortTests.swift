@@ -65,6 +65,24 @@ import Testing
         try await Client.connect(from: from, address, port, transport).ask("x")
     }
 
+    @Test("A flow that is answered between its listing and its deletion is kept")
+    func lateAnswer() async throws {
+        try await Pair.with { pair in
+            let host = pair.hosts[0]
+            try await pair.carry(["0.0.0.0:8080:80/udp"], selected: [1])
+            let client = try await Client.connect(from: host.world, Host.inside, 8080, .udp)
+            try await client.tell("x")
+            func flow() async throws -> Flow? { try await host.flows().first { $0.destination.port == 8080 } }
+            try await eventually("it is tracked") { try await flow() != nil }
+            let listed = try #require(try await flow())
+            try #require(!listed.isAnswered)
+            let machine = try await Machine(pair.interfaces[1], pair.network, on: pair.hosts[1])
+            _ = try await withServer(in: machine.namespace, 80) { _ in try await client.ask("x") }
+            try await host.namespace.run { try ConntrackSocket().delete(listed) { !$0.isAnswered } }
+            #expect(try await flow()?.isAnswered == true)
+        }
+    }
+
     @Test(
         "Every node forwards TCP and UDP, IPv4 and IPv6, and an open connection outlasts its VM's selection",
         arguments: [false, true])

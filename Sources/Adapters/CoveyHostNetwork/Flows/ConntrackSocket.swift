@@ -22,9 +22,13 @@ struct ConntrackSocket: ~Copyable {
         }
     }
 
-    /// Deletes a flow, unless it has ended already.
-    func delete(_ flow: Flow) throws(SystemError) {
-        do throws(SystemError) { try exchange(flow.deletion) { _ in } } catch {
+    /// Deletes a flow if it still exists and is still stale. Its handshake may have completed since it was listed.
+    func delete(_ flow: Flow, if isStale: (Flow) -> Bool) throws(SystemError) {
+        do throws(SystemError) {
+            var current: Flow?
+            try exchange(flow.lookup) { current = Flow($0) }
+            if let current, isStale(current) { try exchange(current.deletion) { _ in } }
+        } catch {
             guard error.isErrno(ENOENT) else { throw error }
         }
     }

@@ -69,6 +69,14 @@ struct Flow: Sendable {
     /// Whether it is a TCP connection that cannot continue with another target.
     var isConnection: Bool { transport == .tcp && isAnswered }
 
+    /// Reads the present entry with the same addresses and ports.
+    var lookup: NetlinkMessage {
+        var message = NetlinkMessage(
+            type: MessageType.get, flags: .acknowledge, header: [source.address.family, 0, 0, 0])
+        message.add(Attribute.original | NetlinkAttribute.nestedFlag, tuple)
+        return message
+    }
+
     /// Deletes this entry, but not a later one with the same addresses and ports.
     var deletion: NetlinkMessage {
         var message = NetlinkMessage(

@@ -104,7 +104,7 @@ final class FlowSweep: Sendable {
             if rules.isGuest(source) { peers[source, default: []].insert(target) }
             if rules.isGuest(target) { peers[target, default: []].insert(source) }
         }
-        for flow in stale { try socket.delete(flow) }
+        for flow in stale { try socket.delete(flow, if: rules.isStale) }
         return peers
     }
 }
