@@ -46,7 +46,10 @@ extension NodeAgent {
         let recorded = Journal(folder: node.layout.journal(machine, exec: exec))
         let isRecorded = try await node.pool.run { recorded.exists }
         let record = try await repositories.machines.get(machine)
-        let isMain = exec == mainExecID && record.spec.program != nil
+        var isMain = exec == mainExecID && record.spec.program != nil
+        if exec == mainExecID, !isMain, !isRecorded, let id = record.spec.imageID {
+            isMain = record.spec.mainProgram(in: try await repositories.images.get(id).status.configuration) != nil
+        }
         guard isRecorded || isMain else {
             throw CoveyError.execNotFound(exec, in: record.metadata.name)
         }

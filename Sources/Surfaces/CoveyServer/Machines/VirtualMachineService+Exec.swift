@@ -118,7 +118,12 @@ extension VirtualMachineService {
         request: Covey_V1_LogsRequest, response: RPCWriter<Covey_V1_LogsResponse>, context call: ServerContext
     ) async throws {
         let found = try await machine(request.tenant, request.name)
-        let machine = request.follow ? try await placed(found) : found
+        var machine = request.follow ? try await placed(found) : found
+        if machine.spec.program == nil, let id = machine.spec.imageID,
+            let image = try await ifFound({ try await context.repositories.images.get(id) })
+        {
+            machine.spec.program = machine.spec.mainProgram(in: image.status.configuration)
+        }
         let source: LogQuery.Source
         if request.console {
             source = .console
